@@ -524,10 +524,12 @@ settings! {
         "Lease whose holder runs the plugin [default: shared]",
         "Plugins with the same lease run on one node; different leases are spread across nodes. \
          A lease is created on first use. `shared` restores the default.";
-    CANARY = "canary", "AEDILE_CANARY", Some("TICKS"), file: false, secret: false,
-        "Number of dry-run ticks before the new version replaces the running one",
+    CANARY = "canary", "AEDILE_CANARY", Some("RUNS"), file: false, secret: false,
+        "Number of dry runs before the new version replaces the running one",
         "1 to 10000. The canary's commands are not applied; `aedile plugin show` reports how \
-         they differ from the running version's. It is promoted automatically if no tick fails.";
+         they differ from the running version's. If the plugin can delete or send, the canary is \
+         promoted automatically only if that was seen and matched; otherwise it waits for \
+         `aedile plugin promote`.";
     SIGN_FILE = "sign-file", "AEDILE_SIGN_FILE", Some("FILE"), file: false, secret: false,
         "The module's minisign signature [default: FILE.minisig, if it exists]",
         "Create it with `minisign -Sm plugin.wasm`. A value starting with `untrusted comment:` \

@@ -76,6 +76,8 @@ pub enum Mutant {
     HidesLiveChanges,
     /// A canary tick gets no input.
     CanaryLacksInput,
+    /// The leader promotes a canary whose effects differed or were not seen.
+    PromotesUnproven,
     /// An automatic rollback does not check that its target can run.
     RollsBackBlindly,
     /// A revocation that misses by a slash succeeds.

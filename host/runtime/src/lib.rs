@@ -124,6 +124,7 @@ pub mod internal {
     pub use crate::control::state_version::{
         key as state_version_key, read as state_version, write as put_state_version,
     };
+    pub use crate::control::unproven::{awaited_promotion, why_unproven};
     pub use crate::control::versions::Versions;
     pub use crate::control::write::{WriteOptions, check_storable, write_revision};
     pub use crate::guard::keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};

@@ -189,7 +189,7 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
     recorded("records read: 2").await;
     assert_contains(
         &deploy(2, 3, "--canary 1 --wait 2m"),
-        "promoted after 1 canary tick",
+        "the canary waits for",
     );
     recorded(SKIPPED).await;
 }

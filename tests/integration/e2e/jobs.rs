@@ -176,7 +176,11 @@ async fn an_invented_response_fails_a_canary_only_if_the_live_version_accepts_it
     assert_eq!(report["not_exercised"][0]["failure"], "empty");
 
     let canary = format!("{deploy} --canary 1 --limit commands=99");
-    let gaps = author.job(0, &canary, "poll")["canary_not_exercised"].take();
+    let verdict = author.job(0, &canary, "poll")["verdict"].take();
+    assert_eq!(verdict["state"], "awaits-promotion");
+    let runs = binary::run_with(&["runs", "--json"], &author.variables());
+    let runs: Value = serde_json::from_slice(&runs.stdout).unwrap();
+    let gaps = runs["runs"][0]["detail"]["not_exercised"].clone();
     assert_eq!(column(&gaps, "source"), json!(["records", "http"]));
     assert_eq!(column(&gaps, "failure"), json!([null, "empty"]));
 

@@ -151,7 +151,7 @@ fn canary_is_promoted_automatically() {
         promoted["who"].as_str().unwrap().starts_with("aedile@"),
         "{promoted}"
     );
-    assert_contains(promoted["why"].as_str().unwrap(), "3 canary ticks");
+    assert_contains(promoted["why"].as_str().unwrap(), "3 canary runs");
 }
 
 #[test]

@@ -264,6 +264,10 @@ fn a_run_whose_items_all_failed_succeeds() {
 /// A plan without faults that deploys version 2 of a probe after 3 s, issues `commands` at their
 /// seconds, and lasts at least 30 s.
 fn operated(commands: &[(u64, Command)]) -> impl Fn(Plan) -> Plan {
+    operated_on(Plugin::Deployed, commands)
+}
+
+fn operated_on(plugin: Plugin, commands: &[(u64, Command)]) -> impl Fn(Plan) -> Plan {
     move |plan| {
         let mut plan = Plan::with_commands(plan.seed).keep(&[]);
         plan.fault_period = Duration::from_secs(30);
@@ -271,12 +275,15 @@ fn operated(commands: &[(u64, Command)]) -> impl Fn(Plan) -> Plan {
             .into_iter()
             .chain(commands.iter().copied());
         commands.fold(plan, |plan, (at, command)| {
-            plan.with(
-                Duration::from_secs(at),
-                Fault::Command(Plugin::Deployed, command),
-            )
+            plan.with(Duration::from_secs(at), Fault::Command(plugin, command))
         })
     }
+}
+
+#[test]
+fn a_canary_is_promoted_although_its_effects_differ() {
+    let plan = operated(&[(10, Command::Canary(3))]);
+    caught(Mutant::PromotesUnproven, plan, &["D10: "]);
 }
 
 #[test]
@@ -338,7 +345,8 @@ fn a_change_hides_what_it_alters() {
 
 #[test]
 fn a_canary_gets_no_input() {
-    let plan = operated(&[(10, Command::Canary(5)), (11, Command::Run(Job::Succeeds))]);
+    let commands = [(10, Command::Canary(5)), (11, Command::Run(Job::Succeeds))];
+    let plan = operated_on(Plugin::Builtin, &commands);
     caught(Mutant::CanaryLacksInput, plan, &["D6: "]);
 }
 

@@ -106,7 +106,7 @@ pub(super) struct Deploy {
     /// The text of the module's minisign signature.
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     signature: Option<String>,
-    /// Dry-run the module alongside the current version for this many ticks first.
+    /// Dry-run the module alongside the current version for this many runs first.
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     canary: Option<u32>,
     /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.

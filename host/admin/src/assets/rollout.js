@@ -13,7 +13,7 @@ import { ago, count, moment, number } from './text.js';
  * @property {boolean} enabled
  */
 /** @typedef {{ revision: number, record: Settings }} Version */
-/** @typedef {{ done: number, of: number, differing: number, last: string | null }} Canary */
+/** @typedef {{ done: number, of: number, differing: number, last: string | null, awaits_promotion: string | null }} Canary */
 /** @typedef {{ key: string, before: unknown, after: unknown }} Difference */
 /** @typedef {Version & { canary: Canary | null, obstacle: string | null, differences: Difference[] }} Candidate */
 /** @typedef {(action: 'promote' | 'withdraw', revision: number) => void} Decide */
@@ -34,11 +34,12 @@ function identity({ revision, record }) {
 /** @param {Candidate} candidate */
 function progress({ canary, record }) {
   if (!canary) return h('p', null, 'It becomes live as soon as it has its grants.');
-  const ticks = `${number(canary.done)} of ${count(canary.of, 'dry run')}`;
+  const runs = `${number(canary.done)} of ${count(canary.of, 'dry run')}`;
   return [
     h('progress', { max: canary.of, value: canary.done, 'aria-label': 'Dry runs of the canary' }),
-    h('p', { id: 'canary-progress' }, record.enabled ? `${ticks}, ${number(canary.differing)} with a different result` : 'Paused while the plugin is disabled.'),
+    h('p', { id: 'canary-progress' }, record.enabled ? `${runs}, ${number(canary.differing)} with a different result` : 'Paused while the plugin is disabled.'),
     canary.last && h('p', { class: 'warn' }, `Last difference: ${canary.last}`),
+    canary.awaits_promotion && h('p', { class: 'warn', id: 'awaits-promotion' }, `It waits for you to promote it, because ${canary.awaits_promotion}`),
   ];
 }
 
@@ -80,7 +81,8 @@ export function rolloutCard({ live, candidate }, now, decide) {
 
 /**
  * Marks a plugin whose leader runs a canary.
- * @param {{ state: string, version: string, done?: number, of?: number } | null} wanted
+ * @param {{ state: string, version: string, done?: number, of?: number, awaits_promotion?: string } | null} wanted
  */
 export const canaryNote = (wanted) => wanted?.state === 'canary'
-  && h('span', { class: 'chip warn canary' }, `canary ${wanted.version}: ${number(wanted.done ?? 0)} of ${number(wanted.of ?? 0)}`);
+  && h('span', { class: 'chip warn canary' }, `canary ${wanted.version}: ${number(wanted.done ?? 0)} of ${number(wanted.of ?? 0)}`,
+    wanted.awaits_promotion && ', needs promotion');

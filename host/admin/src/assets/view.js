@@ -126,6 +126,7 @@ function problems(s) {
     if (wanted?.state === 'needs-approval') {
       add('warn', plugin.name, `revision ${wanted.number} needs grants: ${wanted.command}`);
     } else if (wanted?.reason) add('warn', plugin.name, `revision ${wanted.number} cannot run on ${where}: ${wanted.reason}`);
+    if (wanted?.awaits_promotion) add('warn', plugin.name, `the canary of revision ${wanted.number} waits for you to promote it, because ${wanted.awaits_promotion}`);
     const back = plugin.rolled_back_from;
     if (back) add('warn', plugin.name, `revision ${back.number} was rolled back by ${back.by}: ${back.why}`);
   }

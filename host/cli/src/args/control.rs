@@ -309,7 +309,7 @@ fn promote() -> Command {
         .arg(wait())
         .about("Make a plugin's canary the live version now")
         .long_about(
-            "Make a plugin's canary the live version without waiting for its remaining ticks. \
+            "Make a plugin's canary the live version, whether or not it has made all its runs. \
              Review it first with `aedile plugin show`. If the plugin can delete or send and its \
              configuration changes, the command shows the canary's preflight, but does not ask. \
              Exits 2 if there is no canary, unless the last change promoted one, and 11 if the \

@@ -454,16 +454,24 @@ fn deployed(status: &Status, lines: &mut Vec<String>) {
                     of,
                     differing,
                     last,
+                    awaits_promotion,
                 },
             ..
         }) = &plugin.wanted
         {
             let last = last.as_deref().unwrap_or("no differences");
             lines.push(format!(
-                "plugin {}: revision {number} is a canary, {done} of {of} ticks, {differing} \
+                "plugin {}: revision {number} is a canary, {done} of {of} runs, {differing} \
                  differ: {last}",
                 plugin.name
             ));
+            if let Some(reason) = awaits_promotion {
+                let awaited = aedile_runtime::internal::awaited_promotion(&plugin.name, reason);
+                lines.push(format!(
+                    "plugin {}: the canary waits for {awaited}",
+                    plugin.name
+                ));
+            }
         }
     }
     if let Some(stop) = &status.stop_file {

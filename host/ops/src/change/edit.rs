@@ -426,7 +426,7 @@ impl<'a> Editor<'a> {
         if canary.canary == 0 && canary.action != Action::Promote {
             return Err(Error::Invalid(format!(
                 "cannot promote `{name}`: it has no canary (see `aedile plugin history {name}`). \
-                 Start one with `aedile plugin deploy FILE --canary TICKS`"
+                 Start one with `aedile plugin deploy FILE --canary RUNS`"
             )));
         }
         let mut record = self.attribute(canary.promoted(), Action::Promote);

@@ -62,7 +62,7 @@ pub enum Edit {
     /// Restore this revision, or by default the previous one. Revoked grants stay revoked.
     /// [`Cluster`](crate::Cluster) first checks it like a deploy, if it has the object store.
     Rollback(Option<u64>),
-    /// Make the canary the live version without waiting for its remaining ticks.
+    /// Make the canary the live version now.
     Promote,
     /// Remove the plugin, keeping its history and keys.
     Remove,
@@ -89,7 +89,7 @@ pub struct Deploy {
     pub settings: Settings,
     /// A settings file to apply before `settings`.
     pub settings_file: Option<FileSettings>,
-    /// Dry-run the module alongside the current version for 1 to 10,000 ticks first.
+    /// Dry-run the module alongside the current version for 1 to 10,000 runs first.
     pub canary: Option<u32>,
     /// Deploy a separate plugin, whose name is the manifest's, a dot and this suffix.
     #[serde(default)]

@@ -4,6 +4,7 @@ use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
 use aedile_runtime::internal::{
     ClusterPlugin, Heartbeat, JobHealth, Refusal, Versions, cluster_plugins, configured_run_limits,
+    why_unproven,
 };
 use aedile_runtime::{LeaseStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
@@ -221,7 +222,7 @@ pub struct Candidate {
     pub differences: Vec<Difference>,
 }
 
-/// The dry runs of a canary under the current leader.
+/// The runs of a canary under the current leader.
 #[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
@@ -235,6 +236,9 @@ pub struct CanaryProgress {
     /// How the last of those differed.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub last: Option<String>,
+    /// Why it waits for `promote`, under any leader; null while it can be promoted automatically.
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub awaits_promotion: Option<String>,
 }
 
 impl PluginVersions {
@@ -259,6 +263,7 @@ impl PluginVersions {
                     settings(&candidate),
                     live_settings.as_ref(),
                     reported,
+                    why_unproven(state, name, candidate.number),
                 )
             }),
             live: live.zip(live_settings).map(|(live, settings)| Version {
@@ -276,6 +281,7 @@ impl Candidate {
         settings: VersionSettings,
         live: Option<&VersionSettings>,
         reported: Option<&ClusterPlugin>,
+        awaits_promotion: Option<String>,
     ) -> Self {
         let VersionSettings { record, run_limits } = settings;
         let promoted = VersionSettings {
@@ -284,6 +290,7 @@ impl Candidate {
         };
         let mut progress = CanaryProgress {
             of: record.canary,
+            awaits_promotion,
             ..CanaryProgress::default()
         };
         let wanted = reported.and_then(|plugin| plugin.status.wanted.as_ref());

@@ -61,6 +61,7 @@ pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;
 pub(crate) mod unchanged;
+pub(crate) mod unproven;
 pub(crate) mod unsettled;
 pub(crate) mod versions;
 pub(crate) mod waiting;

@@ -18,6 +18,7 @@ use super::requested::finish::record_cancellations;
 use super::rollback::{is_automatic_rollback, rollback_target};
 use super::run_limits::oldest_origin;
 use super::unchanged::equivalent_revisions;
+use super::unproven::UNPROVEN_PREFIX;
 use super::versions::Versions;
 use super::{Action, ChangeError, ControlError, PREFIX, Revision, history, latest, unreadable};
 
@@ -81,6 +82,7 @@ impl Prune {
         let mut entries = below(format!("{PREFIX}{name}/rev/"));
         let revisions = entries.len();
         entries.extend(below(format!("{HEALTHY_PREFIX}{name}/")));
+        entries.extend(below(format!("{UNPROVEN_PREFIX}{name}/")));
         entries.extend(below(format!("{PRUNED_PREFIX}{name}/")));
         Ok(Self {
             plugin: name.to_owned(),

@@ -290,7 +290,7 @@ pub struct Record {
     /// The named lease whose holder runs the plugin. Unset for the shared lease.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub lease: Option<String>,
-    /// Number of dry-run ticks before the revision is promoted; 0 if it is not a canary.
+    /// Number of runs that the revision makes as a canary; 0 if it is not a canary.
     pub canary: u32,
     /// Whether the plugin is removed.
     pub removed: bool,

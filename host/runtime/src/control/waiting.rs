@@ -193,9 +193,15 @@ fn rollout(status: &PluginStatus) -> Option<WaitReason> {
             let text = format!("the module of revision {number}: {cause}");
             Some(reason(WaitKind::Load, text))
         }
+        WantedState::Canary {
+            awaits_promotion: Some(cause),
+            ..
+        } if status.state == PluginState::Absent => Some(reason(
+            WaitKind::Canary,
+            super::unproven::awaited_promotion(&status.name, cause),
+        )),
         WantedState::Canary { done, of, .. } if status.state == PluginState::Absent => {
-            let progress =
-                (status.error.clone()).unwrap_or_else(|| format!("{done} of {of} ticks"));
+            let progress = (status.error.clone()).unwrap_or_else(|| format!("{done} of {of} runs"));
             let text = format!("the promotion of revision {number}: {progress}");
             Some(reason(WaitKind::Canary, text))
         }

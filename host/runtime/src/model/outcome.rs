@@ -28,7 +28,7 @@ pub enum RunOutcome {
     Failed,
     /// The run could not start before its deadline.
     Missed,
-    /// A canary has differed, or was inconclusive.
+    /// A canary has differed, was inconclusive, or waits for its promotion.
     Canary,
     /// A canary has failed.
     CanaryFailed,

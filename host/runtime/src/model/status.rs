@@ -106,15 +106,19 @@ pub enum WantedState {
     /// The revision makes dry runs alongside the current version. Its changes are not
     /// applied.
     Canary {
-        /// Canary ticks completed on this node. The count restarts with each new leader.
+        /// Runs compared on this node. The count restarts with each new leader.
         done: u32,
-        /// Canary ticks required.
+        /// Runs required.
         of: u32,
-        /// Canary ticks whose plan differed from the current version's.
+        /// Runs in which its plan differed from the current version's.
         differing: u32,
         /// The last difference.
         #[cfg_attr(feature = "openapi", schema(required))]
         last: Option<String>,
+        /// Why it will not be promoted automatically. Omitted while it still can be.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "openapi", schema(nullable = false))]
+        awaits_promotion: Option<String>,
     },
 }
 

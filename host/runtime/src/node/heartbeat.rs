@@ -78,7 +78,8 @@ struct PluginSummary {
     has_ticked: bool,
     has_next_run: bool,
     disabled: bool,
-    canary_ticks: u32,
+    /// A canary's runs, and whether it waits for its promotion.
+    canary: (u32, bool),
     revision: Option<u64>,
     desired: Option<(u64, &'static str)>,
 }
@@ -321,9 +322,13 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         has_ticked: plugin.last.is_some(),
         has_next_run: plugin.next.is_some(),
         disabled: plugin.state == PluginState::Disabled,
-        canary_ticks: match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
-            Some(WantedState::Canary { done, .. }) => *done,
-            _ => 0,
+        canary: match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
+            Some(WantedState::Canary {
+                done,
+                awaits_promotion,
+                ..
+            }) => (*done, awaits_promotion.is_some()),
+            _ => (0, false),
         },
         revision: plugin.revision,
         desired: plugin

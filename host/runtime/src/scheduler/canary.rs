@@ -4,287 +4,56 @@
 //! Any difference is therefore caused by the revision. Nothing that the canary does is
 //! applied.
 
-use std::collections::BTreeMap;
+mod actions;
+pub(super) mod progress;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{Mutant, UnixMillis, mutant};
-use aedile_engine::{Control, Grant};
+use aedile_engine::Control;
 use aedile_log::View;
-use aedile_state::Command;
 
+use self::actions::{Actions, shows_effects};
+use self::progress::{CanaryProgress, CanaryStep, Comparison, LiveEnd, Occasion, Stakes};
 use super::{LeaderIdentity, PluginStats, tick_on};
-use crate::backend::{Answers, Backend as _, BackendError, Dry, Effects, Live, fingerprint};
+use crate::backend::{Answers, Backend as _, BackendError, Dry, Live};
+use crate::control::unproven::why_unproven;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
 use crate::host::run::CurrentRun;
-use crate::model::not_exercised::{DataSource, NotExercised};
+use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
 use crate::model::tick::TickOutcome;
 use crate::source::{Canary, LoadedPlugin};
 use crate::tasks::TermTasks;
-
-/// Maximum number of differences listed in a summary.
-const MAX_LISTED: usize = 3;
-
-/// A canary fails once it has asked for this many retries in a row that the current version
-/// did not need.
-const MAX_RETRIES: u32 = 5;
-
-/// A canary's progress on this node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CanaryProgress {
-    revision: u64,
-    of: u32,
-    done: u32,
-    differing: u32,
-    last: Option<String>,
-    /// Consecutive retries that count against the canary.
-    retries: u32,
-    /// Why the last tick did not advance the count.
-    obstacle: Option<String>,
-    /// How many records its ticks have read, if it reads any.
-    records: Option<u64>,
-    /// What the invented answers of its ticks have left untested.
-    gaps: BTreeMap<DataSource, NotExercised>,
-    /// Whether it reads an input, and no tick that counts has had one.
-    lacks_input: bool,
-    /// The input with which only the canary asked for a retry.
-    retried_input: Option<String>,
-}
-
-/// The result of one canary tick.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CanaryStep {
-    /// More ticks are required.
-    Continue {
-        /// How the canary's plan differed, if it did.
-        difference: Option<String>,
-    },
-    /// The last required tick succeeded.
-    Passed {
-        /// A summary of all canary ticks.
-        summary: String,
-        /// What they could not exercise.
-        gaps: Vec<NotExercised>,
-    },
-    /// The new version failed.
-    Failed(String),
-    /// The tick does not count, for example because the log or the store was unavailable.
-    Inconclusive {
-        /// The explanation, unless the previous tick did not count either.
-        news: Option<String>,
-        /// The delay that the plugin asked for.
-        after: Duration,
-    },
-    /// The term ended or the canary was replaced.
-    Interrupted,
-}
-
-impl CanaryProgress {
-    /// Resets the progress if the canary has changed.
-    pub(crate) fn track(&mut self, canary: Option<&Canary>) {
-        let revision = canary.map_or(0, |canary| canary.revision);
-        if self.revision != revision {
-            let requests = |grant| {
-                canary.is_some_and(|canary| canary.loaded.manifest().grants.contains(&grant))
-            };
-            *self = Self {
-                revision,
-                of: canary.map_or(0, |canary| canary.ticks),
-                lacks_input: requests(Grant::RUN_INPUT),
-                records: requests(Grant::RECORDS_READ).then_some(0),
-                ..Self::default()
-            };
-        }
-    }
-
-    /// Ticks done, those that differed, and the last difference.
-    pub(crate) fn counts(&self) -> (u32, u32, Option<String>) {
-        (self.done, self.differing, self.last.clone())
-    }
-
-    /// Why the canary is not advancing, if it is not.
-    pub(crate) fn obstacle(&self) -> Option<String> {
-        self.obstacle.clone()
-    }
-
-    /// Records a failure. It stays in the status if the canary cannot be rolled back.
-    fn failed(&mut self, error: String) -> CanaryStep {
-        self.obstacle = Some(format!("canary failed: {error}"));
-        CanaryStep::Failed(error)
-    }
-
-    /// Records a retry that the current version did not need.
-    fn retried(&mut self, reason: &str, after: Duration) -> CanaryStep {
-        self.retries = self.retries.saturating_add(1);
-        if self.retries >= MAX_RETRIES {
-            return self.failed(format!(
-                "it asked for {MAX_RETRIES} retries in a row: {reason}"
-            ));
-        }
-        self.inconclusive(reason, after)
-    }
-
-    /// Records a retry that does not count against the canary.
-    fn postponed(&mut self, reason: &str, after: Duration) -> CanaryStep {
-        self.retries = 0;
-        self.inconclusive(reason, after)
-    }
-
-    fn inconclusive(&mut self, reason: &str, after: Duration) -> CanaryStep {
-        let text = format!("canary tick will be retried: {reason}");
-        let news = self
-            .obstacle
-            .replace(text.clone())
-            .is_none()
-            .then_some(text);
-        CanaryStep::Inconclusive { news, after }
-    }
-
-    /// Adds the answers of a tick that counts.
-    fn saw(&mut self, tick: &DryTick) {
-        self.records = self.records.map(|count| count + tick.answers.records);
-        let failure = tick.end.failure.map(|_| &*tick.end.text);
-        for gap in tick.answers.not_exercised(failure) {
-            if failure.is_some() || !self.gaps.contains_key(&gap.source) {
-                self.gaps.insert(gap.source, gap);
-            }
-        }
-    }
-
-    fn not_exercised(&self) -> Vec<NotExercised> {
-        let mut gaps = self.gaps.clone();
-        for (applies, source, reason) in [
-            (self.records == Some(0), DataSource::Records, "it read none"),
-            (self.lacks_input, DataSource::Input, "no run had one"),
-        ] {
-            if applies {
-                gaps.entry(source)
-                    .or_insert(NotExercised::new(source, reason));
-            }
-        }
-        gaps.into_values().collect()
-    }
-
-    /// Records one comparison.
-    fn compared(&mut self, difference: Option<String>) -> CanaryStep {
-        self.retries = 0;
-        self.obstacle = None;
-        self.done = self.done.saturating_add(1);
-        if difference.is_some() {
-            self.differing = self.differing.saturating_add(1);
-            self.last.clone_from(&difference);
-        }
-        if self.done < self.of {
-            return CanaryStep::Continue { difference };
-        }
-        let mut ticks = match self.done {
-            1 => "1 canary tick".to_owned(),
-            done => format!("{done} canary ticks"),
-        };
-        if let Some(count @ 1..) = self.records {
-            ticks += &format!(" (records read: {count})");
-        }
-        let gaps = self.not_exercised();
-        for gap in &gaps {
-            ticks += &format!(" ({gap})");
-        }
-        let summary = match (&self.last, self.differing) {
-            (Some(last), differing) => {
-                format!("{ticks}, {differing} with differences; the last: {last}")
-            }
-            (None, _) => format!("{ticks}, no differences"),
-        };
-        CanaryStep::Passed { summary, gaps }
-    }
-}
-
-/// The actions that a dry run would take, with their counts.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Actions(BTreeMap<String, u64>);
-
-impl Actions {
-    fn of(noted: Effects) -> Self {
-        let mut actions = Self::default();
-        for delete in noted.deletes {
-            actions.add(format!("delete {}", delete.key));
-        }
-        for effect in noted.external {
-            actions.add(effect);
-        }
-        for expiry in noted.expires {
-            actions.add(format!("expire reservation {}", expiry.id));
-        }
-        for command in noted.proposed {
-            match command {
-                Command::CleanDestroyedObjects { objects } => {
-                    for object in objects {
-                        actions.add(format!("clean {object}"));
-                    }
-                }
-                // Expired reservations were listed individually above.
-                Command::ExpirePreparedObjects { .. } => {}
-                Command::PutKv { key, value } | Command::PutKvIfAbsent { key, value } => {
-                    actions.add(format!("put {key} = {}", text(&value)));
-                }
-                Command::DeleteKv { key } => actions.add(format!("delete key {key}")),
-                other => actions.add(format!("{other:?}")),
-            }
-        }
-        actions
-    }
-
-    fn add(&mut self, what: String) {
-        *self.0.entry(what).or_default() += 1;
-    }
-
-    /// The actions in `self` but not in `other`.
-    fn beyond<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a str, u64)> {
-        self.0.iter().filter_map(|(what, times)| {
-            let more = times.saturating_sub(other.0.get(what).copied().unwrap_or(0));
-            (more > 0).then_some((what.as_str(), more))
-        })
-    }
-
-    /// Describes how the plans differ, if they do.
-    fn difference(old: &Self, new: &Self) -> Option<String> {
-        let side = |word: &str, all: Vec<(&str, u64)>| {
-            let total: u64 = all.iter().map(|(_, times)| times).sum();
-            let named: Vec<&str> = all.iter().take(MAX_LISTED).map(|(what, _)| *what).collect();
-            let more = if all.len() > MAX_LISTED { ", …" } else { "" };
-            (total > 0).then(|| format!("{total} {word} ({}{more})", named.join(", ")))
-        };
-        let sides: Vec<String> = [
-            side("more", new.beyond(old).collect()),
-            side("fewer", old.beyond(new).collect()),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
-        (!sides.is_empty()).then(|| sides.join(", "))
-    }
-}
-
-/// Formats a value for display. Long or binary values are shown as a length and a hash.
-fn text(value: &[u8]) -> String {
-    match std::str::from_utf8(value) {
-        Ok(text) if text.len() <= 64 => text.escape_debug().to_string(),
-        _ => format!("{} bytes ({:08x})", value.len(), fingerprint(value) as u32),
-    }
-}
 
 /// What a canary tick shares with the live tick that it mirrors.
 #[derive(Debug)]
 pub(crate) struct Mirror {
     pub(super) input: Option<String>,
     pub(super) run: Option<Arc<CurrentRun>>,
+    /// The live run that is due or under way. The canary itself does not see this id.
+    pub(super) run_id: Option<String>,
 }
 
-/// Makes a dry run of both versions on one view and compares the plans.
+/// Reads or changes a canary's progress. `None` if the canary has been replaced.
+pub(super) fn with_progress<T>(
+    stats: &PluginStats,
+    canary: &Canary,
+    change: impl FnOnce(&mut CanaryProgress) -> T,
+) -> Option<T> {
+    let changed = stats.canary(canary.loaded.name(), |progress| {
+        (progress.revision == canary.revision).then(|| change(progress))
+    });
+    changed.flatten()
+}
+
+/// Makes a dry run of both versions on one view and compares the plans, unless the canary has made all
+/// its runs.
 pub(crate) async fn step(
     tasks: &Arc<TermTasks<Live>>,
     loaded: &LoadedPlugin,
-    (canary, Mirror { input, run }): (&Canary, Mirror),
+    (canary, Mirror { input, run, run_id }, occasion): (&Canary, Mirror, Occasion),
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
     stats: &PluginStats,
@@ -292,12 +61,12 @@ pub(crate) async fn step(
     let backend = &tasks.guards.backend;
     let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
     let update = |change: &dyn Fn(&mut CanaryProgress) -> CanaryStep| {
-        // The canary may have been replaced during its tick.
-        let step = stats.canary(loaded.name(), |progress| {
-            (progress.revision == canary.revision).then(|| change(progress))
-        });
-        step.flatten().unwrap_or(CanaryStep::Interrupted)
+        with_progress(stats, canary, change).unwrap_or(CanaryStep::Interrupted)
     };
+    if with_progress(stats, canary, |progress| progress.is_complete()) == Some(true) {
+        let waits = CanaryStep::Continue { difference: None };
+        return update(&|progress| progress.passed().unwrap_or(waits.clone()));
+    }
     let (view, now) = match pinned.await {
         Ok(pinned) => pinned,
         Err(BackendError::LeaseLost) => return CanaryStep::Interrupted,
@@ -306,7 +75,11 @@ pub(crate) async fn step(
         }
     };
     let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
-    let retried_input = stats.canary(loaded.name(), |progress| progress.retried_input.take());
+    let retried_input = with_progress(stats, canary, |progress| {
+        let found_earlier = why_unproven(&view.state, loaded.name(), canary.revision);
+        progress.unproven = found_earlier.or(progress.unproven.take());
+        progress.retried_input.take()
+    });
     let input = input.or(retried_input.flatten());
     let plan = async |loaded: &LoadedPlugin| {
         let scratch = scratch(tasks, &view, now);
@@ -321,6 +94,7 @@ pub(crate) async fn step(
         DryTick {
             end: ticked.end,
             answers: effects.answers.remove(loaded.name()).unwrap_or_default(),
+            shows_effects: shows_effects(&effects, loaded),
             actions: Actions::of(effects),
         }
     };
@@ -343,11 +117,19 @@ pub(crate) async fn step(
     update(
         &|progress| match assess(&new, live.as_ref(), input.as_deref()) {
             Assessment::Counts => {
-                progress.saw(&new);
-                progress.lacks_input &= input.is_none();
                 let none = Actions::default();
                 let old = live.as_ref().map_or(&none, |live| &live.actions);
-                progress.compared(Actions::difference(old, &new.actions))
+                progress.compared(Comparison {
+                    occasion,
+                    run_id: run_id.clone(),
+                    stakes: stakes(loaded, &canary.loaded),
+                    live: live.as_ref().map_or(LiveEnd::Absent, DryTick::live_end),
+                    difference: Actions::difference(old, &new.actions),
+                    shows_effects: new.shows_effects,
+                    gaps: (new.answers).not_exercised(new.end.failure.map(|_| text.as_str())),
+                    records: new.answers.records,
+                    had_input: input.is_some(),
+                })
             }
             Assessment::BadInput => CanaryStep::Continue { difference: None },
             Assessment::Fails if new.answers.excuse_failure() && !new.end.exceeded_limit() => {
@@ -370,12 +152,37 @@ struct DryTick {
     end: TickOutcome,
     answers: Answers,
     actions: Actions,
+    shows_effects: bool,
+}
+
+impl DryTick {
+    fn live_end(&self) -> LiveEnd {
+        match (self.end.failure, self.end.outcome) {
+            (Some(_), _) => LiveEnd::Failed,
+            (None, RunOutcome::More) => LiveEnd::More,
+            (None, _) => LiveEnd::Finished,
+        }
+    }
+}
+
+fn stakes(live: &LoadedPlugin, canary: &LoadedPlugin) -> Stakes {
+    let (old, new) = (&live.settings, &canary.settings);
+    let has_same_rules = live.plugin.digest() == canary.plugin.digest()
+        && (&old.config, &old.grants, &old.kv_prefixes)
+            == (&new.config, &new.grants, &new.kv_prefixes);
+    if !live.has_effects() && !canary.has_effects() {
+        Stakes::NoEffects
+    } else if has_same_rules {
+        Stakes::SameRules
+    } else {
+        Stakes::NewRules
+    }
 }
 
 /// What a tick says about a canary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Assessment {
-    /// It brings the promotion closer.
+    /// Its plan can be compared.
     Counts,
     /// Nothing, because both versions fail this input.
     BadInput,
@@ -438,27 +245,9 @@ fn scratch(live: &TermTasks<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Ter
 mod tests {
     use super::*;
 
-    fn actions(all: &[&str]) -> Actions {
-        let mut actions = Actions::default();
-        for what in all {
-            actions.add((*what).to_owned());
-        }
-        actions
-    }
-
-    #[test]
-    fn what_differs_is_counted_and_named() {
-        let old = actions(&["a", "b", "b"]);
-        assert_eq!(Actions::difference(&old, &old), None);
-        let new = actions(&["a", "b", "c", "d", "e", "f"]);
-        assert_eq!(
-            Actions::difference(&old, &new).as_deref(),
-            Some("4 more (c, d, e, …), 1 fewer (b)")
-        );
-    }
-
     #[test]
     fn only_an_invented_answer_of_its_own_excuses_a_canary() {
+        use crate::model::not_exercised::{DataSource, NotExercised};
         use crate::model::plan::PlannedCommand;
         use crate::model::tick::describe;
         use aedile_engine::{LimitName, TickEnd};
@@ -489,6 +278,7 @@ mod tests {
                 end: end.clone(),
                 answers,
                 actions: Actions::default(),
+                shows_effects: false,
             }
         };
         let input = Some("{}");
@@ -563,23 +353,5 @@ mod tests {
         for (index, (new, live, input, expected)) in cases.into_iter().enumerate() {
             assert_eq!(assess(&new, Some(&live), input), expected, "case {index}");
         }
-    }
-
-    #[test]
-    fn the_last_tick_decides_and_sums_up() {
-        let mut progress = CanaryProgress {
-            of: 3,
-            ..CanaryProgress::default()
-        };
-        let on = progress.compared(None);
-        assert_eq!(on, CanaryStep::Continue { difference: None });
-        let _ = progress.compared(Some("1 more (x)".to_owned()));
-        let CanaryStep::Passed { summary, .. } = progress.compared(None) else {
-            panic!("it was the last");
-        };
-        assert_eq!(
-            summary,
-            "3 canary ticks, 1 with differences; the last: 1 more (x)"
-        );
     }
 }

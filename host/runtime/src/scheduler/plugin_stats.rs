@@ -10,7 +10,7 @@ use aedile_log::RunRecord;
 use super::TickResult;
 use super::activity::Activities;
 use super::backoff::Backoff;
-use super::canary::CanaryProgress;
+use super::canary::progress::CanaryProgress;
 use super::custom_metrics::CustomMetrics;
 use super::probation::{Probation, ProbationVerdict};
 use super::status::TickStatus;
@@ -441,15 +441,10 @@ impl PluginStats {
                 continue;
             };
             let mut wanted = deployed.wanted.clone();
-            if let WantedState::Canary {
-                done,
-                differing,
-                last,
-                ..
-            } = &mut wanted.state
+            if let WantedState::Canary { .. } = wanted.state
                 && let Some(entry) = entries.get(&plugin.name)
             {
-                (*done, *differing, *last) = entry.canary.counts();
+                entry.canary.report(&mut wanted.state);
                 plugin.error = entry.canary.obstacle().or(plugin.error.take());
             }
             let next = set.plugins.get(&plugin.name);

@@ -1,23 +1,25 @@
-//! Promotes or rolls back a new revision, by its canary ticks and its first live ticks.
+//! Promotes or rolls back a new revision, by its canary runs and its first live ticks.
 
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::canary::{self, CanaryStep, Mirror};
+use super::canary::progress::{CanaryStep, Occasion};
+use super::canary::{self, Mirror, with_progress};
 use super::policy::CanaryStatus;
 use super::probation::{self, ProbationVerdict};
 use super::revisions::RevisionWriter;
 use super::runs::RunRecorder;
-use super::status::TickStatus;
+use super::status::{TickStatus, Work};
 use super::{TermContext, TickResult};
 use crate::backend::Backend as _;
 use crate::control::held::held_key;
 use crate::control::probation::has_passed_probation;
+use crate::control::unproven::{awaited_promotion, mark_unproven, why_unproven};
 use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
 use crate::model::trigger::RunTrigger;
-use crate::source::LoadedPlugin;
+use crate::source::{Canary, LoadedPlugin};
 
 /// Longest backoff of a revision that further failures would roll back.
 const PROBATION_BACKOFF: Duration = Duration::from_secs(2);
@@ -28,6 +30,7 @@ pub(super) async fn canary_tick(
     history: &RunRecorder,
     loaded: &LoadedPlugin,
     mirror: Mirror,
+    occasion: Occasion,
     stop: &CancellationToken,
 ) -> CanaryStatus {
     let Some(canary) = &loaded.canary else {
@@ -37,12 +40,48 @@ pub(super) async fn canary_tick(
     let step = canary::step(
         &term.tasks,
         loaded,
-        (canary, mirror),
+        (canary, mirror, occasion),
         &term.identity,
         || term.control(stop, &halt),
         &term.stats,
     )
     .await;
+    carry_out(term, history, (loaded, canary), step, stop).await
+}
+
+/// Counts a run for the canary if this live tick has ended one, and promotes the canary if that decides it.
+pub(super) async fn count_canary_run(
+    term: &TermContext,
+    history: &RunRecorder,
+    loaded: &LoadedPlugin,
+    ticked: &TickResult,
+    stop: &CancellationToken,
+) {
+    let (Some(canary), Some(run)) = (&loaded.canary, &ticked.run) else {
+        return;
+    };
+    let has_ended = match ticked.status() {
+        TickStatus::Finished | TickStatus::Failed => true,
+        TickStatus::More(Work::None) => ticked.trigger == Some(RunTrigger::Request),
+        _ => false,
+    };
+    if has_ended
+        && let Some(Some(step)) =
+            with_progress(&term.stats, canary, |progress| progress.run_ended(&run.id))
+    {
+        Box::pin(carry_out(term, history, (loaded, canary), step, stop)).await;
+    }
+}
+
+/// Records a canary's step, and writes the revision that follows from it.
+async fn carry_out(
+    term: &TermContext,
+    history: &RunRecorder,
+    (loaded, canary): (&LoadedPlugin, &Canary),
+    step: CanaryStep,
+    stop: &CancellationToken,
+) -> CanaryStatus {
+    let continues = matches!(step, CanaryStep::Continue { .. });
     let status = match step {
         CanaryStep::Inconclusive { after, .. } => CanaryStatus::Retry(after),
         CanaryStep::Failed(_) => CanaryStatus::Failed,
@@ -76,7 +115,44 @@ pub(super) async fn canary_tick(
             writer.roll_back(canary.revision, &why).await;
         }
     }
+    if continues {
+        return record_if_unproven(term, history, canary).await;
+    }
     status
+}
+
+/// Stores why only an operator may promote a canary, once that is known, and adds it to the history.
+async fn record_if_unproven(
+    term: &TermContext,
+    history: &RunRecorder,
+    canary: &Canary,
+) -> CanaryStatus {
+    let found = with_progress(&term.stats, canary, |progress| {
+        (progress.why_unproven(), progress.is_complete())
+    });
+    let Some((Some((reason, gaps)), is_complete)) = found else {
+        return CanaryStatus::Ended;
+    };
+    let (plugin, revision) = (canary.loaded.name(), canary.revision);
+    if why_unproven(&term.backend().latest().state, plugin, revision).is_none() {
+        let mark = vec![mark_unproven(plugin, revision, &reason)];
+        if term.guards.write_own_keys(mark).await.is_err() {
+            return CanaryStatus::Retry(Duration::ZERO);
+        }
+        let text = format!(
+            "the canary waits for {}",
+            awaited_promotion(plugin, &reason)
+        );
+        tracing::warn!(plugin, revision, "{text}");
+        history
+            .canary(canary, RunOutcome::Canary, text, &gaps)
+            .await;
+    }
+    if is_complete {
+        CanaryStatus::AwaitsPromotion
+    } else {
+        CanaryStatus::Ended
+    }
 }
 
 /// Marks a new revision as healthy or rolls it back, based on its first live ticks. While that is

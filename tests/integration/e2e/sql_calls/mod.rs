@@ -280,7 +280,12 @@ async fn a_canary_fails_on_a_mistake_and_waits_for_an_outage() {
     let _node = fixture.shell.node("b", "");
     outcome(&fixture, "canary").await;
     fixture.list(&fixture.app.url());
-    outcome(&fixture, "promoted").await;
+    // It may write, but has only read.
+    until("the end of the canary's run", BOUND, async || {
+        let summary = fixture.last_run()["summary"].to_string();
+        summary.contains("nothing to delete or send").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

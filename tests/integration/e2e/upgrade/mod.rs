@@ -458,7 +458,7 @@ async fn a_canary_of_format_4_continues_and_is_promoted() {
     assert_eq!(canary["wanted"]["state"], "canary");
     assert_eq!(canary["version"], "1.0.0");
 
-    // This adds the second of the canary's two ticks.
+    // This adds the second of the canary's two runs.
     old.json("plugin run trial --wait");
     old.status("trial", |status, _| status["version"] == "2.0.0")
         .await;

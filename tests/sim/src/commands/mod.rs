@@ -71,6 +71,11 @@ impl Plugin {
         Self::ALL.into_iter().find(|plugin| plugin.name() == name)
     }
 
+    /// Whether it can delete or send. The deployed probe can append records.
+    fn has_effects(self) -> bool {
+        matches!(self, Self::Deployed | Self::Orphans | Self::KvTtl)
+    }
+
     /// Whether it is one of the probes that tick every 2 s, in versions that differ.
     fn is_probe(self) -> bool {
         matches!(self, Self::Deployed | Self::Builtin | Self::File)

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_runtime::{PluginState, PluginStatus};
+use aedile_runtime::{PluginState, PluginStatus, WantedState};
 use aedile_tests_oracle::{self as oracle, Action, decode_entries};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -205,7 +205,7 @@ impl Model {
                     Some("promote") => "a leader promoted a canary",
                     _ => "a leader rolled back",
                 });
-                match self.plugins[&plugin].after_automatic(record) {
+                match self.plugins[&plugin].after_automatic(plugin, record) {
                     Ok(wanted) => wanted,
                     Err(reason) => return self.violations.push(format!("{title} {reason}")),
                 }
@@ -371,7 +371,19 @@ impl Model {
             wanted.enabled && wanted.is_canary && wanted.newest.can_run() && wanted.live().can_run()
         });
         // A canary follows the schedule, which for the timed probe may never be due.
-        if has_canary && plugin != Plugin::Timed {
+        let awaits_operator = plugin.has_effects()
+            && accounts.iter().flatten().any(|status| {
+                let state = status.wanted.as_ref().map(|wanted| &wanted.state);
+                let says_why = matches!(
+                    state,
+                    Some(WantedState::Canary {
+                        awaits_promotion: Some(_),
+                        ..
+                    })
+                );
+                status.name == name && says_why
+            });
+        if has_canary && plugin != Plugin::Timed && !awaits_operator {
             return Some(format!("the canary of {name} is undecided"));
         }
         let account = |plugins: &Vec<PluginStatus>| {

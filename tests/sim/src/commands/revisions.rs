@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::Command;
 use super::probe::FAILS_INPUTS;
 use super::rights::{NEEDS_FUNCTION, Right, Rights};
+use super::{Command, Plugin};
 use crate::world::Nanos;
 
 /// A module with a configuration and rights.
@@ -274,7 +274,11 @@ impl History {
     }
 
     /// The wish after a revision that a leader wrote, unless it goes against the operator.
-    pub(super) fn after_automatic(&self, record: &Value) -> Result<Option<Wanted>, String> {
+    pub(super) fn after_automatic(
+        &self,
+        plugin: Plugin,
+        record: &Value,
+    ) -> Result<Option<Wanted>, String> {
         let Some(wanted) = self.wanted.filter(|wanted| wanted.enabled) else {
             return Err("revives a plugin that the operator stopped".to_owned());
         };
@@ -282,6 +286,12 @@ impl History {
             .as_str()
             .is_some_and(|why| why.contains("not exercised"));
         let variant = match (record["action"].as_str(), record["of"].as_u64()) {
+            // Its versions write different values, and its only destructive call is always refused.
+            (Some("promote"), _) if plugin.has_effects() => {
+                return Err(
+                    "breaks D10: it promotes a canary whose effects did not match".to_owned(),
+                );
+            }
             (Some("promote"), _) if wanted.newest.version == FAILS_INPUTS && !admits_gap => {
                 return Err("breaks D6: it promotes a canary that fails every input".to_owned());
             }

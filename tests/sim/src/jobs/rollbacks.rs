@@ -26,6 +26,14 @@ pub(super) fn check(era: &Era, findings: &mut Findings) {
             );
             findings.violation(new.at, "J1", &era.job, &message);
         }
+        // No probe uses the grant that gives it effects.
+        if new.is_automatic && new.action == "promote" && era.job.kind.effect.is_some() {
+            let message = format!(
+                "automatic revision {} promoted a canary whose effects were not seen",
+                new.number
+            );
+            findings.violation(new.at, "J1", &era.job, &message);
+        }
         if new.live != old.live && ["deploy", "set"].contains(&new.action.as_str()) {
             check_probation(era, old, new, findings);
         }

@@ -77,7 +77,7 @@ fn canary_writes_nothing_before_its_promotion() {
     assert_eq!(newest.record.action, Action::Promote);
     assert_eq!((newest.record.of, newest.record.canary), (Some(number), 0));
     let why = &newest.record.why;
-    assert!(why.contains("5 canary ticks, 5 with differences"), "{why}");
+    assert!(why.contains("5 canary runs, 5 with differences"), "{why}");
     let first_row_with = |key: &str| {
         let field = [&(key.len() as u32).to_le_bytes(), key.as_bytes()].concat();
         let writes =

@@ -244,9 +244,9 @@ fn deployment(report: &Report) {
         ));
     }
     if record.canary > 0 {
-        let ticks = format::count(record.canary.into(), "tick");
+        let runs = format::count(record.canary.into(), "run");
         line(&format!(
-            "  canary for {ticks}; `aedile plugin show {name}` lists the differences"
+            "  canary for {runs}; `aedile plugin show {name}` lists the differences"
         ));
     }
 }
@@ -286,6 +286,7 @@ pub(super) fn waited(result: &Rollout, elapsed: Duration) {
         Verdict::Undecided if result.succeeded() && !result.nodes.is_empty() => {
             line("  it has not completed a live tick yet");
         }
+        Verdict::AwaitsPromotion(text) => line(&Style::stdout().warn(&format!("  {text}"))),
         Verdict::Superseded => line("  a later change has replaced it"),
         _ => {}
     }

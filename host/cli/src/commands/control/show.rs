@@ -5,7 +5,9 @@ use aedile_ops::internal::{Candidate, Listing, Overview, PluginVersions, Subject
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{Cluster, format, rollout};
 use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
-use aedile_runtime::internal::{Heartbeat, Membership, state_version};
+use aedile_runtime::internal::{
+    Heartbeat, Membership, awaited_promotion, latest_number, state_version, why_unproven,
+};
 use aedile_runtime::{PluginStatus, RunLimits, Wanted, WantedState};
 use aedile_state::State;
 use clap::ArgMatches;
@@ -141,6 +143,10 @@ fn entry(state: &State, name: &str, found: &Result<Revision, Damaged>) -> Value 
             if !run_limits.is_empty() {
                 value["run_limits"] = json!(run_limits);
             }
+            let is_latest = revision.number == latest_number(state, name);
+            if let Some(reason) = why_unproven(state, name, revision.number).filter(|_| is_latest) {
+                value["awaits_promotion"] = json!(reason);
+            }
             value
         }
         Err(damaged) => json!({
@@ -268,14 +274,18 @@ fn print_candidate(name: &str, candidate: &Candidate, has_live_version: bool, no
         record.action, record.who
     ));
     if let Some(canary) = &candidate.canary {
-        let ticks = format::count(canary.of.into(), "tick");
+        let runs = format::count(canary.of.into(), "run");
         output::line(&format!(
-            "canary    {} of {ticks}, {} differ",
+            "canary    {} of {runs}, {} differ",
             canary.done, canary.differing
         ));
-        output::line(
-            "          the leader runs one at once, then one per scheduled or requested tick",
-        );
+        output::line(&match &canary.awaits_promotion {
+            Some(reason) => style.warn(&format!("waits for {}", awaited_promotion(name, reason))),
+            None => {
+                "          the leader makes one at once, then one per scheduled or requested run"
+                    .to_owned()
+            }
+        });
     }
     if let Some(obstacle) = &candidate.obstacle {
         output::line(&style.warn(&format!("obstacle  {obstacle}")));
@@ -368,7 +378,7 @@ fn desired(Wanted { number, state, .. }: &Wanted) -> String {
             of,
             differing,
             ..
-        } => format!("revision {number}: canary, {done} of {of} ticks, {differing} differ"),
+        } => format!("revision {number}: canary, {done} of {of} runs, {differing} differ"),
         state => format!("revision {number}: {}", state.as_str()),
     }
 }
@@ -408,6 +418,14 @@ pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Resul
         }
         table.lines().iter().for_each(|line| output::line(line));
         more.iter().for_each(|line| output::line(line));
+        if let Some(Ok(Revision { number, .. })) = all.first()
+            && let Some(reason) = why_unproven(&view.state, name, *number)
+        {
+            let awaited = awaited_promotion(name, &reason);
+            output::line(&format!(
+                "the canary of revision {number} waits for {awaited}"
+            ));
+        }
     }
     Ok(if damaged { Exit::Content } else { Exit::Ok })
 }
