@@ -6,21 +6,24 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Process, key, secs};
 
-const GRANTS: &str = "--grant commands.put-kv,commands.delete-kv --kv-prefix files/";
+const GRANTS: &str = "--grant commands.put-kv,commands.delete-kv --kv-prefix aedile/kv/files/";
 /// While this key exists, a run asks for further ticks.
 const BACKLOG: &str = "backlog";
 
-/// A version that deletes a key in each tick.
+/// A version that writes and deletes a key in each tick.
 fn deleting(version: &str, victim: &str) -> Module {
     let backlog = key("job", BACKLOG);
     let source = format!(
         r#"(import "aedile:maintenance/commands@0.1.0" "delete-kv" (func $delete (param i32 i32 i32)))
+(import "aedile:maintenance/commands@0.1.0" "put-kv" (func $put (param i32 i32 i32)))
 (import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
 (memory (export "memory") 4)
 (data (i32.const 0) "{victim}")
 (data (i32.const 64) "{backlog}")
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
     (i32.store (i32.const 772) (i32.const {}))
+    (i32.store (i32.const 780) (i32.const 1))
+    (call $put (i32.const 768) (i32.const 1) (i32.const 2112))
     (call $delete (i32.const 768) (i32.const 1) (i32.const 2112))
     (call $get (i32.const 64) (i32.const {}) (i32.const 2064))
     (i64.store (i32.const 1040) (i64.const 1))
@@ -29,7 +32,8 @@ fn deleting(version: &str, victim: &str) -> Module {
         victim.len(),
         backlog.len(),
     );
-    Module::of("job", version, &["state", "commands.delete-kv"], &source)
+    let grants = ["state", "commands.put-kv", "commands.delete-kv"];
+    Module::of("job", version, &grants, &source)
 }
 
 fn deploy(cluster: &mut Cluster, module: &Module, flags: &str) -> Value {
@@ -59,8 +63,8 @@ fn end_backlog(cluster: &mut Cluster) {
 
 #[test]
 fn a_canary_whose_effects_match_is_promoted() {
-    let (mut cluster, _) = running("files/old", "--every 1s");
-    let next = deleting("2.0.0", "files/old");
+    let (mut cluster, _) = running("aedile/kv/files/old", "--every 1s");
+    let next = deleting("2.0.0", "aedile/kv/files/old");
     let report = deploy(&mut cluster, &next, "--canary 3 --wait");
     assert_eq!(report["verdict"]["state"], "accepted");
     assert_eq!(versions(&mut cluster), (json!("2.0.0"), Value::Null));
@@ -68,11 +72,15 @@ fn a_canary_whose_effects_match_is_promoted() {
 
 #[test]
 fn a_run_of_many_ticks_counts_once_at_its_end() {
-    let (mut cluster, _) = running("files/old", "--every 1h");
+    let (mut cluster, _) = running("aedile/kv/files/old", "--every 1h");
     cluster.put(&key("job", BACKLOG), "1");
     cluster.aedile(0, "plugin run job");
     cluster.advance(secs(2));
-    deploy(&mut cluster, &deleting("2.0.0", "files/old"), "--canary 2");
+    deploy(
+        &mut cluster,
+        &deleting("2.0.0", "aedile/kv/files/old"),
+        "--canary 2",
+    );
     cluster.advance(secs(10));
     assert_eq!(versions(&mut cluster).1["done"], 0);
     end_backlog(&mut cluster);
@@ -83,10 +91,10 @@ fn a_run_of_many_ticks_counts_once_at_its_end() {
 
 #[test]
 fn a_canary_that_differs_waits_for_its_promotion_and_says_why() {
-    let (mut cluster, _) = running("files/old", "--every 1s");
-    cluster.put("files/kept", "1");
+    let (mut cluster, _) = running("aedile/kv/files/old", "--every 1s");
+    cluster.put("aedile/kv/files/kept", "1");
     let started = cluster.now();
-    let next = deleting("2.0.0", "files/kept");
+    let next = deleting("2.0.0", "aedile/kv/files/kept");
     let verdict = deploy(&mut cluster, &next, "--canary 3 --wait 10m")["verdict"].take();
     assert!(cluster.now().0 - started.0 < 60_000);
     assert_eq!(verdict["state"], "awaits-promotion");
@@ -95,7 +103,7 @@ fn a_canary_that_differs_waits_for_its_promotion_and_says_why() {
     let (live, canary) = versions(&mut cluster);
     assert_eq!([&live, &canary["done"]], [&json!("1.0.0"), &json!(3)]);
     let reason = canary["awaits_promotion"].as_str().unwrap();
-    assert!(reason.contains("files/kept"), "{reason}");
+    assert!(reason.contains("aedile/kv/files/kept"), "{reason}");
     assert!(verdict["detail"].as_str().unwrap().contains(reason));
     for command in ["plugin show job", "plugin history job", "status"] {
         assert!(cluster.aedile(0, command).contains(reason), "{command}");
@@ -106,10 +114,10 @@ fn a_canary_that_differs_waits_for_its_promotion_and_says_why() {
     assert_eq!(runs.filter(|run| run.outcome == "canary").count(), 2);
 
     cluster.aedile(0, "plugin run job --wait");
-    assert!(cluster.get("files/kept").is_some());
+    assert!(cluster.get("aedile/kv/files/kept").is_some());
     cluster.aedile(0, "plugin promote job --wait");
     cluster.until("the new version deletes", |cluster| {
-        cluster.get("files/kept").is_none()
+        cluster.get("aedile/kv/files/kept").is_none()
     });
 }
 
@@ -128,8 +136,8 @@ fn a_canary_that_only_keeps_its_books_has_shown_no_effects() {
 
 #[test]
 fn the_wait_outlasts_its_leader_and_a_disable_but_not_its_canary() {
-    let (mut cluster, node) = running("files/old", "--every 1s");
-    let next = deleting("2.0.0", "files/old");
+    let (mut cluster, node) = running("aedile/kv/files/old", "--every 1s");
+    let next = deleting("2.0.0", "aedile/kv/files/old");
     let number = deploy(&mut cluster, &next, "--canary 60")["revision"].take();
     // As if an earlier run had differed.
     let mark = format!(
@@ -148,7 +156,7 @@ fn the_wait_outlasts_its_leader_and_a_disable_but_not_its_canary() {
             ["1.0.0", "it differed"]
         );
     }
-    let fixed = deleting("3.0.0", "files/old");
+    let fixed = deleting("3.0.0", "aedile/kv/files/old");
     let report = deploy(&mut cluster, &fixed, "--canary 2 --wait");
     assert_eq!(report["verdict"]["state"], "accepted");
     cluster.aedile(0, "plugin prune job --keep-last 1");
