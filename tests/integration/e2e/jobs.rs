@@ -6,9 +6,11 @@ use std::fs;
 use std::sync::LazyLock;
 
 use aedile_tests_support::binary::{self, Node};
+use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::mock_api::Api;
 use aedile_tests_support::plugin_cli::c_plugin;
 use aedile_tests_support::record_server::{Fault, RecordServer};
+use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -178,9 +180,15 @@ async fn an_invented_response_fails_a_canary_only_if_the_live_version_accepts_it
     let canary = format!("{deploy} --canary 1 --limit commands=99");
     let verdict = author.job(0, &canary, "poll")["verdict"].take();
     assert_eq!(verdict["state"], "awaits-promotion");
-    let runs = binary::run_with(&["runs", "--json"], &author.variables());
-    let runs: Value = serde_json::from_slice(&runs.stdout).unwrap();
-    let gaps = runs["runs"][0]["detail"]["not_exercised"].clone();
+    let runs = |words: &[&str]| -> Value {
+        let output = binary::run_with(&[words, &["--json"]].concat(), &author.variables());
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+    let entry = until("the canary's entry", BOUND, async || {
+        runs(&["runs", "--plugin=job"])["runs"].get(0).cloned()
+    })
+    .await;
+    let gaps = runs(&["runs", "show", &entry["id"].to_string()])["detail"]["not_exercised"].take();
     assert_eq!(column(&gaps, "source"), json!(["records", "http"]));
     assert_eq!(column(&gaps, "failure"), json!([null, "empty"]));
 
