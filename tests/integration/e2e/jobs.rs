@@ -184,7 +184,7 @@ async fn an_invented_response_fails_a_canary_only_if_the_live_version_accepts_it
         let output = binary::run_with(&[words, &["--json"]].concat(), &author.variables());
         serde_json::from_slice(&output.stdout).unwrap()
     };
-    let entry = until("the canary's entry", BOUND, async || {
+    let (entry, _) = until("the canary's entry", BOUND, async || {
         runs(&["runs", "--plugin=job"])["runs"].get(0).cloned()
     })
     .await;
