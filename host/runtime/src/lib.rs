@@ -180,6 +180,8 @@ pub mod internal {
     pub use crate::backend::databases::{
         check_databases, database_urls, listed_name, mysql_schema,
     };
+    #[cfg(feature = "simulation")]
+    pub use crate::backend::http::simulation::{Receiver, route as route_http};
     pub use crate::backend::http::{HttpProxy, set_http_proxy};
     pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::control::listings::ListedService;

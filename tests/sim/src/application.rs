@@ -1,7 +1,7 @@
 //! An application's PostgreSQL server, with a table of keys and a table of charges.
 //!
-//! It knows the host's statements on keys, [`CHARGE`] and `pg_sleep`. A transaction locks its key
-//! until it ends. That of a dead client ends only after its statement and the idle timeout.
+//! It knows the host's statements on keys, [`CHARGE`], `pg_sleep` and those of `effects`. A transaction
+//! locks its key until it ends. That of a dead client ends only after its statement and the idle timeout.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -14,6 +14,7 @@ use aedile_database::simulation::{Connector, Failure, Request, Transport};
 use aedile_database::{KEY_TABLE, Rows, Statement, Value};
 use async_trait::async_trait;
 
+use crate::effects::{Fate, SLOW};
 use crate::world::{Nanos, Port, Server, Shared, World, nanos};
 
 /// The statement that a job must apply once for each run.
@@ -129,6 +130,19 @@ impl Application {
         reply
     }
 
+    /// The reply to a statement of `effects`.
+    fn answer(&mut self, id: u64, fate: Fate, now: Nanos) -> Result<Reply, Failure> {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.busy_until = now + nanos(SLOW);
+        }
+        match fate {
+            Fate::Succeeds => Ok(Reply::changed(1)),
+            Fate::IsSlow => Ok(Reply::Sleep(SLOW)),
+            Fate::IsDeclined => Err(Failure::Sqlstate("55P03")),
+            Fate::IsLost | Fate::LosesReply | Fate::TimesOut => Err(Failure::Disconnected),
+        }
+    }
+
     fn commit(&mut self, session: &mut Session) -> Result<Reply, Failure> {
         let Some(claim) = session.claim.take() else {
             let charges = self.keyless_charges.as_mut();
@@ -240,7 +254,14 @@ impl Client {
         let serve = move |world: &mut World| {
             let (process, now) = ((machine, world.machines[machine].starts), world.now);
             let id = session.unwrap_or_else(|| world.application.connect(process, now));
-            (id, world.application.serve(id, &request, now))
+            let fate = match &request {
+                Request::Run(statement) => world.execute(statement),
+                _ => None,
+            };
+            match fate {
+                Some(fate) => (id, world.application.answer(id, fate, now)),
+                None => (id, world.application.serve(id, &request, now)),
+            }
         };
         let answer = self.port.ask(Server::Database, serve).await;
         let (id, reply) = answer.map_err(|_| Failure::Disconnected)?;

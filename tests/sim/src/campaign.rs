@@ -131,11 +131,13 @@ pub enum Suite {
     Health,
     /// Keyed SQL jobs that wait for connections, keys and the store, or may have committed.
     Waits,
+    /// Requests and statements without a key, under changes, passes, lost replies and crashes.
+    Repeats,
 }
 
 impl Suite {
     /// All suites.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Faults,
         Self::Commands,
         Self::Trash,
@@ -145,6 +147,7 @@ impl Suite {
         Self::Apply,
         Self::Health,
         Self::Waits,
+        Self::Repeats,
     ];
 
     /// The beginning of its test's name.
@@ -159,6 +162,7 @@ impl Suite {
             Self::Apply => "random_files",
             Self::Health => "random_health",
             Self::Waits => "random_waits",
+            Self::Repeats => "random_repeats",
         }
     }
 
@@ -169,9 +173,12 @@ impl Suite {
             Self::Commands => Plan::with_commands(seed),
             Self::Trash => trash::plan(seed),
             Self::Disasters => disaster::plan(seed),
-            Self::Standalone | Self::Jobs | Self::Apply | Self::Health | Self::Waits => {
-                standalone::plan(seed)
-            }
+            Self::Standalone
+            | Self::Jobs
+            | Self::Apply
+            | Self::Health
+            | Self::Waits
+            | Self::Repeats => standalone::plan(seed),
         }
     }
 
@@ -186,6 +193,7 @@ impl Suite {
             Self::Apply => disaster::apply::run(plan),
             Self::Health => disaster::jobs::health::run(plan),
             Self::Waits => standalone::waits::run(plan),
+            Self::Repeats => standalone::repeats::run(plan),
         }
     }
 
@@ -200,6 +208,7 @@ impl Suite {
             Self::Apply => &crate::jobs_file::KINDS,
             Self::Health => &crate::jobs::health::KINDS,
             Self::Waits => &standalone::waits::KINDS,
+            Self::Repeats => &standalone::repeats::KINDS,
         }
     }
 
@@ -207,7 +216,7 @@ impl Suite {
     fn seeds_to_cover(self) -> u64 {
         match self {
             Self::Apply => 50,
-            Self::Waits => 300,
+            Self::Waits | Self::Repeats => 300,
             Self::Standalone | Self::Jobs | Self::Health => 500,
             _ => 1000,
         }

@@ -77,6 +77,7 @@ impl Drop for Cluster {
             aedile_log::internal::route(url, None);
         }
         aedile_database::simulation::route(None);
+        aedile_runtime::internal::route_http(None);
         aedile_storage::internal::route(None);
         aedile_engine::internal::route(None);
     }
@@ -249,6 +250,7 @@ impl Cluster {
         aedile_log::internal::route(url, Some(Arc::new(LogLink(shared.clone()))));
         route(url, Some(Arc::new(LeaseLink(shared.clone()))));
         aedile_database::simulation::route(Some(application::connector(shared.clone())));
+        aedile_runtime::internal::route_http(Some(crate::effects::receiver(shared.clone())));
         aedile_storage::internal::route(Some(bucket::transport(move || shared.caller())));
         aedile_engine::internal::route(Some(Engine::clone(&self.engine)));
     }

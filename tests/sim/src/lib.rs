@@ -10,6 +10,7 @@ mod cluster;
 pub mod commands;
 mod component;
 mod database;
+mod effects;
 mod faults;
 mod jobs;
 mod jobs_file;

@@ -19,6 +19,7 @@ use crate::clock::Reading;
 use crate::cluster::Order;
 use crate::commands::Model;
 use crate::database::Database;
+use crate::effects::Effects;
 use crate::jobs::Journal;
 use crate::plan::Plan;
 use crate::random::Random;
@@ -106,6 +107,7 @@ pub struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) database: Database,
     pub(crate) application: Application,
+    pub(crate) effects: Effects,
     pub(crate) bucket: Bucket,
     /// Replaces `bucket` in a scenario that needs the dates and versions of all keys.
     pub(crate) dated_bucket: Option<aedile_tests_s3::Versioned>,
@@ -183,6 +185,7 @@ impl World {
             sequence: 0,
             database: Database::default(),
             application: Application::default(),
+            effects: Effects::default(),
             bucket: Bucket::new(plan.jobs),
             dated_bucket: None,
             sites: Sites::default(),

@@ -14,7 +14,7 @@ use super::request_sweep::Sweep;
 use super::rerun::{PassActivity, Rerun};
 use super::runner::{Leader, Runner};
 use super::status::{TickStatus, Work};
-use super::{TickResult, ownership};
+use super::{TickResult, audit, ownership};
 use crate::backend::{Backend as _, BackendError};
 use crate::control::requested::queue::runnable_runs;
 use crate::control::rollback::is_withdrawn;
@@ -157,6 +157,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let (name, guards) = (loaded.name(), self.leader.tasks.guards.clone());
         // The error of the last tick, until its run is given up.
         let mut error = None;
+        let mut activity = PassActivity::default();
         let (first_tick, mut most) = (self.ticks, MAX_TICKS);
         while self.ticks - first_tick < most {
             let given_up = self.failures.len();
@@ -188,8 +189,15 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             if let Some(failed) = ticked.items().describe_failed() {
                 tracing::warn!(plugin = name, "{failed}");
             }
+            activity.add(loaded, &ticked);
             match ticked.status() {
-                TickStatus::Finished | TickStatus::More(Work::Seen) => most = MAX_TICKS,
+                TickStatus::Finished => {
+                    let damage = audit::damage(loaded, &ticked);
+                    self.failures
+                        .extend(damage.map(|reason| (name.to_owned(), reason)));
+                    self.warn_if_stopped(name, activity);
+                }
+                TickStatus::More(Work::Seen) => most = MAX_TICKS,
                 TickStatus::More(Work::Reported) => most = MAX_UNSEEN_TICKS,
                 TickStatus::More(Work::None) => return Ok(None),
                 TickStatus::Interrupted => return Err(BackendError::LeaseLost),
@@ -240,16 +248,22 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             }
             if let Some(reason) = plugin.failure {
                 self.failures.push((name.to_owned(), reason));
-            } else if plugin.activity.rerun() == Rerun::Stopped {
-                tracing::warn!(
-                    plugin = name,
-                    "the plugin may have work left: its last tick changed its keys, but a pass repeats a \
-                     plugin that has sent a request or committed SQL only while it reports `more`"
-                );
-                self.stopped.push(name.to_owned());
+            } else {
+                self.warn_if_stopped(name, plugin.activity);
             }
         }
         Ok(())
+    }
+
+    fn warn_if_stopped(&mut self, plugin: &str, activity: PassActivity) {
+        if activity.rerun() == Rerun::Stopped {
+            tracing::warn!(
+                plugin,
+                "the plugin may have work left: its last tick changed its keys, but a pass repeats a \
+                 plugin that has sent a request or committed SQL only while it reports `more`"
+            );
+            self.stopped.push(plugin.to_owned());
+        }
     }
 
     async fn acquire(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {

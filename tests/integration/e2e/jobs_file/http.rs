@@ -35,7 +35,7 @@ fn key_of(request: &Request) -> String {
 }
 
 fn pass(project: &Project, name: &str) -> Node {
-    let flags = ["--until-idle", &project.site.config_flag()];
+    let flags = ["--until-idle", "--only", JOB, &project.site.config_flag()];
     Node::start(name, project.dir.path(), &flags)
 }
 

@@ -52,7 +52,9 @@ impl Fixture {
     }
 
     fn pass(&self, code: i32) {
-        self.project.site.command(code, &["run", "--until-idle"]);
+        self.project
+            .site
+            .command(code, &["run", "--until-idle", "--only", JOB]);
     }
 
     async fn await_balance(&mut self, least: i64) {

@@ -118,6 +118,12 @@ fn random_waits_use_no_attempt_and_apply_each_run_once() {
 }
 
 #[test]
+fn random_repeats_need_an_operator() {
+    let claim = "Simulated jobs repeat no request or statement unasked, and skip no run in silence";
+    campaign(Suite::Repeats, "repeats", claim);
+}
+
+#[test]
 fn clusters_with_the_same_jobs_share_no_run_id() {
     let [one, two] = [1, 2].map(first_run_ids);
     assert_eq!((one.len(), two.len()), (6, 6));

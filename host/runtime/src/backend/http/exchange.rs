@@ -147,6 +147,8 @@ impl Outbound {
                 secrets: &secrets,
                 handling,
                 has_lease,
+                #[cfg(feature = "simulation")]
+                clock,
             };
             let received = match handling.options.redirects {
                 Redirects::Follow => exchange.follow(request).await,
@@ -212,6 +214,8 @@ struct Exchange<'a, L> {
     secrets: &'a Secrets,
     handling: &'a Handling,
     has_lease: L,
+    #[cfg(feature = "simulation")]
+    clock: &'a SharedClock,
 }
 
 impl<L: Fn() -> bool> Exchange<'_, L> {
@@ -293,14 +297,8 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
             return Err(failed(origin, "the lease has ended"));
         }
         let pending = self.handling.delivery.begin(&request.method);
-        let send = async {
-            client
-                .execute(build(request, self.secrets, self.handling))
-                .await
-        };
-        let sent = pending.during(send).await;
-        let response =
-            sent.map_err(|error| transport(origin, error, &outbound.route_note(origin)))?;
+        let built = build(request, self.secrets, self.handling);
+        let response = pending.during(self.execute(&client, built, origin)).await?;
         pending.answered(response.status().as_u16());
         match outbound.proxy.server(origin) {
             Some(proxy) if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
@@ -309,6 +307,20 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
             }
             _ => Ok(response),
         }
+    }
+
+    async fn execute(
+        &self,
+        client: &Client,
+        request: reqwest::Request,
+        origin: &Origin,
+    ) -> Result<reqwest::Response, CallError> {
+        #[cfg(feature = "simulation")]
+        if let Some(response) = super::simulation::send(self.clock, &request) {
+            return (response.await).ok_or_else(|| failed(origin, "the connection was closed"));
+        }
+        let sent = client.execute(request).await;
+        sent.map_err(|error| transport(origin, error, &self.outbound.route_note(origin)))
     }
 }
 
@@ -348,6 +360,10 @@ fn location(response: &reqwest::Response) -> Option<String> {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
 ) -> Result<T, CallError> {
+    #[cfg(feature = "simulation")]
+    if super::simulation::is_routed() {
+        return work();
+    }
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| CallError::new(ErrorKind::Unavailable, error.to_string()))?

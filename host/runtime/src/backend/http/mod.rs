@@ -14,6 +14,8 @@ mod request;
 mod response;
 pub(crate) mod scripted;
 mod secret;
+#[cfg(feature = "simulation")]
+pub(crate) mod simulation;
 #[cfg(test)]
 mod tests;
 

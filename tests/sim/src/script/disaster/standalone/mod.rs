@@ -7,6 +7,7 @@ mod large_values;
 mod lost_commits;
 mod nodes;
 mod old_dumps;
+pub(crate) mod repeats;
 pub(crate) mod waits;
 mod wrong_stores;
 

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aedile_log::RunRecord;
+use serde_json::Value;
+
 use super::checks::{OWN_NODES, PROMPTLY};
 use super::{GUEST, Jobs, NODES};
 use crate::jobs::secs;
@@ -103,6 +106,23 @@ impl Jobs<'_> {
             process.code().expect("an exit code"),
             output.split_whitespace().collect::<Vec<_>>().join(" "),
         )
+    }
+
+    /// Runs a command with `--json`, whatever its exit code.
+    pub(super) fn json(&mut self, line: &str) -> Value {
+        let operator = self.sim().operator();
+        let process = self.spawn(operator, &format!("{line} --json"));
+        let sim = self.sim();
+        sim.wait_until(line, |_| process.code().is_some());
+        let json = serde_json::from_str(&process.stdout());
+        json.unwrap_or_else(|_| panic!("`{line}` printed no JSON: {}", sim.output(&process)))
+    }
+
+    /// A job's entries, oldest first.
+    pub(super) fn history(&mut self, job: &str) -> Vec<RunRecord> {
+        let mut entries = self.sim().runs();
+        entries.retain(|entry| entry.plugin == job);
+        entries
     }
 
     pub(super) fn aedile(&mut self, expected: u8, line: &str) -> String {

@@ -75,6 +75,7 @@ impl Script<'_> {
             "W1: a run has started after its deadline"
         );
         let outcomes: BTreeSet<_> = self
+            .cluster
             .history(&urgent)
             .into_iter()
             .map(|entry| entry.outcome)

@@ -193,27 +193,12 @@ impl Script<'_> {
         job
     }
 
-    fn json(&mut self, line: &str) -> Value {
-        let operator = self.cluster.sim().operator();
-        let process = self.cluster.spawn(operator, &format!("{line} --json"));
-        let sim = self.cluster.sim();
-        sim.wait_until(line, |_| process.code().is_some());
-        let json = serde_json::from_str(&process.stdout());
-        json.unwrap_or_else(|_| panic!("`{line}` printed no JSON: {}", sim.output(&process)))
-    }
-
     fn warnings(&mut self) -> String {
-        self.json("status")["warnings"].to_string()
+        self.cluster.json("status")["warnings"].to_string()
     }
 
     fn health(&mut self, job: &str) -> Value {
-        self.json(&format!("plugin show {job}"))["health"].take()
-    }
-
-    fn history(&mut self, job: &str) -> Vec<RunRecord> {
-        let mut entries = self.cluster.sim().runs();
-        entries.retain(|entry| entry.plugin == job);
-        entries
+        self.cluster.json(&format!("plugin show {job}"))["health"].take()
     }
 
     fn charges(&mut self, job: &str) -> Vec<Claim> {
@@ -237,7 +222,7 @@ impl Script<'_> {
 
     /// The job's first entry with one of these outcomes.
     fn entry(&mut self, job: &str, outcomes: &[&str]) -> Option<RunRecord> {
-        let mut entries = self.history(job).into_iter();
+        let mut entries = self.cluster.history(job).into_iter();
         entries.find(|entry| outcomes.contains(&entry.outcome.as_str()))
     }
 
@@ -272,7 +257,7 @@ impl Script<'_> {
     fn assert_no_failure(&mut self, rule: &str, job: &str) {
         for RunRecord {
             outcome, summary, ..
-        } in self.history(job)
+        } in self.cluster.history(job)
         {
             let is_failure = !["done", "waiting", "lease-lost"].contains(&outcome.as_str());
             assert!(!is_failure, "{rule}: {job} has `{outcome}`: {summary}");
@@ -283,7 +268,7 @@ impl Script<'_> {
     fn assert_waits_for(&mut self, job: &str, cause: &str) {
         let violation = format!("W1: {job} shows no wait for {cause}");
         self.await_that(&violation, secs(10), |script| {
-            let shown = script.json(&format!("plugin show {job}"));
+            let shown = script.cluster.json(&format!("plugin show {job}"));
             assert_ne!(shown["health"]["state"], "failing", "W1: {shown}");
             shown["cluster"]["waits_for"]["kind"] == cause
         });

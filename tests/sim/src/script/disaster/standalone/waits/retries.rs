@@ -40,7 +40,7 @@ impl Script<'_> {
             return (self.deploy(seconds, &flags), None);
         }
         let job = self.deploy(seconds, &format!("{NEVER} --wait"));
-        let request = self.json(&format!("plugin run {job}"));
+        let request = self.cluster.json(&format!("plugin run {job}"));
         let id = request["request"]["id"]
             .as_str()
             .expect("a request")
@@ -93,7 +93,7 @@ impl Script<'_> {
         self.assert_retry_refused("unknown");
 
         self.await_that("W4: no attempt has failed", PROMPTLY, |script| {
-            !script.history(&job).is_empty()
+            !script.cluster.history(&job).is_empty()
         });
         self.cluster.advance(secs(3));
         self.trouble(&[Trouble::Nothing, Trouble::StepDown, Trouble::Crash]);
@@ -210,7 +210,10 @@ impl Script<'_> {
         self.cluster.aedile(0, &format!("plugin remove {job}"));
         self.assert_retry_refused(run_id);
         let deploy = deploy_line(job, SECONDS, "--force");
-        let notes = self.json(&format!("{deploy} --every 24h --dry-run"))["notes"].to_string();
+        let notes = self
+            .cluster
+            .json(&format!("{deploy} --every 24h --dry-run"))["notes"]
+            .to_string();
         assert!(
             notes.contains(run_id),
             "W9: a deploy after a removal hides a run: {notes}"
@@ -247,8 +250,10 @@ impl Script<'_> {
         if request.is_none() {
             let change = format!("plugin set {job} --limit memory=32MiB --dry-run");
             self.assert_retry_advised(&change, run_id);
-            let notes =
-                self.json(&format!("plugin set {job} --every 24h --dry-run"))["notes"].to_string();
+            let notes = self
+                .cluster
+                .json(&format!("plugin set {job} --every 24h --dry-run"))["notes"]
+                .to_string();
             assert!(
                 notes.contains(run_id),
                 "W9: a change to an interval hides a run: {notes}"
@@ -265,7 +270,7 @@ impl Script<'_> {
 
     /// Checks that a command does not advise a new run while this one may have committed.
     fn assert_retry_advised(&mut self, line: &str, run_id: &str) {
-        let notes = self.json(line)["notes"].to_string();
+        let notes = self.cluster.json(line)["notes"].to_string();
         assert!(
             !notes.contains("plugin run"),
             "W4: `{line}` advises a new run: {notes}"
@@ -282,7 +287,9 @@ impl Script<'_> {
         };
         self.await_that("W4: a request has not failed", ALL_ATTEMPTS, |script| {
             script.cluster.advance(secs(5));
-            let list = script.json(&format!("runs requested --plugin {job}"));
+            let list = script
+                .cluster
+                .json(&format!("runs requested --plugin {job}"));
             let first = &list["requests"][0];
             first["id"] == request && first["state"] == "failed"
         });
@@ -291,7 +298,7 @@ impl Script<'_> {
     /// Checks that the history and the health name the doubt and the retry.
     fn assert_doubt(&mut self, job: &str, run_id: &str) {
         self.cluster.advance(secs(5));
-        let last = self.history(job).pop().expect("an entry");
+        let last = self.cluster.history(job).pop().expect("an entry");
         assert_eq!(
             last.detail["may_have_committed"], true,
             "W4: the last entry: {last:?}"

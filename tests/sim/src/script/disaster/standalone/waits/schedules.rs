@@ -101,7 +101,7 @@ impl Script<'_> {
         self.cluster
             .aedile(0, &format!("plugin disable {job} --wait"));
 
-        let history = self.history(&job);
+        let history = self.cluster.history(&job);
         let missed: Vec<_> = history
             .iter()
             .filter(|entry| entry.outcome == "missed")
