@@ -129,6 +129,21 @@ impl Mysql {
         Ok(())
     }
 
+    async fn rollback_xa(&mut self, after: &str) -> Result<(), Error> {
+        let (list, clear, token) = (warnings::LIST, warnings::CLEAR, self.token.clone());
+        if !self.has_unread_warnings {
+            self.check_rollback(list.to_owned()).await?;
+        }
+        match self.script(format!("XA END {token}")).await {
+            Err(error) if !self.is_ready => Err(error),
+            // It fails after a deadlock, which has already ended the transaction.
+            _ => {
+                let rollback = format!("XA ROLLBACK {token}; {list}{after}; {clear}");
+                self.check_rollback(rollback).await
+            }
+        }
+    }
+
     async fn read_warnings(&mut self) -> Result<(), Error> {
         if self.has_unread_warnings {
             self.script("DO 0".to_owned()).await?;
@@ -371,25 +386,20 @@ impl Connection for Mysql {
     }
 
     async fn rollback(&mut self) {
-        let transaction = self.transaction.take();
-        if !self.is_ready || self.read_warnings().await.is_err() {
-            self.is_ready = false;
-            return;
-        }
+        let (list, clear) = (warnings::LIST, warnings::CLEAR);
+        let after = self.idle_limit.1.clone();
         // After a deadlock, the server has rolled back by itself, and has warned with the error.
-        let rollback = if transaction == Some(Transaction::Xa) {
-            let _ = self.check_rollback(warnings::LIST.to_owned()).await;
-            // This fails after a deadlock.
-            if self.is_ready {
-                let _ = self.script(format!("XA END {}", self.token)).await;
+        let rolled_back = match self.transaction.take() {
+            _ if !self.is_ready => return,
+            Some(Transaction::Xa) => self.rollback_xa(&after).await,
+            // The last statement has succeeded, as before the rollback of every query.
+            _ if self.has_unread_warnings => self.script(format!("ROLLBACK{after}; {clear}")).await,
+            _ => {
+                let rollback = format!("{list}; ROLLBACK; {list}{after}; {clear}");
+                self.check_rollback(rollback).await
             }
-            format!("XA ROLLBACK {}", self.token)
-        } else {
-            format!("{}; ROLLBACK", warnings::LIST)
         };
-        let (list, after) = (warnings::LIST, &self.idle_limit.1);
-        let rollback = format!("{rollback}; {list}{after}; {}", warnings::CLEAR);
-        self.is_ready = self.is_ready && self.check_rollback(rollback).await.is_ok();
+        self.is_ready = rolled_back.is_ok();
     }
 
     fn take_incomplete_rollback(&mut self) -> bool {

@@ -19,7 +19,6 @@ async fn after_a_crash_only_a_retry_sends_the_request_again() {
     first.crash();
     let failed = project.outcome(6, &request);
     assert_eq!(failed["request"]["may_have_committed"], true);
-    project.site.command(2, &["plugin", "run", JOB]);
 
     let retry = project.site.command(0, &["runs", "retry", &request]);
     let repeated = api.receive(&[]).await;

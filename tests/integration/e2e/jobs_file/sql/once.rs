@@ -172,3 +172,31 @@ async fn no_attempt_follows_an_incomplete_rollback() {
         .await_request(request, "a retry", is_retried);
     assert_eq!(retried.await["request"]["may_have_committed"], false);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MariaDB"]
+async fn no_attempt_follows_a_deadlock_that_leaves_changes_behind() {
+    let mut fixture = Fixture::blocked(Kind::Mariadb).await;
+    let tables = "ALTER TABLE entry ENGINE = MyISAM; CREATE TABLE ballast (n INT)";
+    fixture.ledger.0.run(tables).await.unwrap();
+    let credit = |id: u8| format!("{CREDIT} WHERE id = {id}");
+    fixture.deploy("transaction", &[NOTE, &credit(1), &credit(2)]);
+    // The server spares a transaction that has changed such a table, or else the larger one.
+    let mut rival = fixture.target.raw().await.unwrap();
+    let begin = format!(
+        "BEGIN; {NOTE}; INSERT INTO ballast SELECT seq FROM seq_1_to_1000; {}",
+        credit(2)
+    );
+    rival.run(&begin).await.unwrap();
+    let _leader = fixture.project.site.leader("a").await;
+    let request = fixture.project.request(JOB);
+    let waiting = "SELECT count(*) FROM information_schema.processlist \
+                   WHERE db = database() AND info LIKE 'UPDATE account%id = 2'";
+    let is_waiting = async || (fixture.ledger.number(waiting).await > 0).then_some(());
+    until("the last statement", BOUND, is_waiting).await;
+    rival.run(&format!("{}; COMMIT", credit(1))).await.unwrap();
+
+    let failed = fixture.project.outcome(6, &request);
+    assert_eq!(failed["request"]["may_have_committed"], true);
+    assert_eq!(fixture.entries().await, 2);
+}
