@@ -22,6 +22,15 @@ use crate::{
     Version, VersionPage, json, sql,
 };
 
+/// The start of a run's first attempt, for a job that is not idempotent.
+pub(crate) const FIRST_ATTEMPT: AttemptInfo = AttemptInfo {
+    is_idempotent: false,
+    retry: None,
+    has_earlier_effects: false,
+    has_sent: false,
+    is_stopping: false,
+};
+
 /// Information about the current tick. Needs no grant.
 pub trait Job {
     /// The tick's time from the database clock, in milliseconds since the Unix epoch. It is
@@ -64,7 +73,7 @@ pub trait Job {
     }
     /// What the tick needs in order to do nothing twice. Needs Aedile 0.2.0.
     fn current_attempt(&self) -> AttemptInfo {
-        AttemptInfo::FIRST
+        FIRST_ATTEMPT
     }
     /// The current value of a secret that the node lists for this plugin. A dry run gets
     /// `dry-run-secret-NAME`. Needs the grant `secrets.get`, and Aedile 0.1.4.

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use crate::{
-    AppendError, AttemptInfo, CallError, Error, ErrorKind, Failure, Host, HostError, Report, Retry,
-};
+use crate::{AppendError, CallError, Error, ErrorKind, Failure, Host, HostError, Report, Retry};
 
 /// A maintenance job. Implement [`run`](Plugin::run).
 pub trait Plugin {
@@ -81,17 +79,6 @@ impl From<HostError> for Failure {
             HostError::Unavailable(text) => Self::retry(Duration::ZERO, text),
         }
     }
-}
-
-impl AttemptInfo {
-    /// The start of a run's first attempt, for a job that is not idempotent.
-    pub const FIRST: Self = Self {
-        is_idempotent: false,
-        retry: None,
-        has_earlier_effects: false,
-        has_sent: false,
-        is_stopping: false,
-    };
 }
 
 impl CallError {

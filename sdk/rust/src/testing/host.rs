@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{External, Model, SqlDatabase};
 use crate::guest::parse;
-use crate::host::{Job, Logging, Metrics};
+use crate::host::{FIRST_ATTEMPT, Job, Logging, Metrics};
 use crate::{
     Answer, AttemptInfo, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId,
     Plugin, Report, RunInfo, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
@@ -130,7 +130,7 @@ impl Host {
                 trigger: RunTrigger::Schedule,
                 scheduled_at: Some(now),
             },
-            current_attempt: AttemptInfo::FIRST,
+            current_attempt: FIRST_ATTEMPT,
             external: RefCell::default(),
             databases: RefCell::default(),
             view: Model::default(),

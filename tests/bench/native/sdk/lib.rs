@@ -16,12 +16,12 @@ pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
 pub use crate::plugin::Plugin;
 
 pub use aedile_engine::wit::{
-    Answer, Archive, BucketEntry, Compaction, Copied, Counts, DeleteOutcome, ErrorKind, Exchanged,
-    Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark, NewRecord, Node, NodeStatus,
-    Object, ObjectKind, Operation, Put, ReadableStream, ReclaimedParts, RecordPage, Refusal,
-    Request, Reservation, Response, RunInfo, RunTrigger, Stored, Stream, StreamAt, StreamCursor,
-    StreamDescription, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim,
-    Upload, UploadPage, Version, VersionPage,
+    Answer, Archive, AttemptInfo, BucketEntry, Compaction, Copied, Counts, DeleteOutcome,
+    ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
+    NewRecord, Node, NodeStatus, Object, ObjectKind, Operation, Put, ReadableStream,
+    ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response, RunInfo, RunTrigger,
+    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// An index of the log.
