@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use aedile_runtime::PluginState;
 use aedile_state::Dialect::Base;
+use aedile_tests_admin::{Contract, TOKEN};
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_sim::world::Server;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;
 
+use crate::alerts::serve;
 use crate::cluster::{Cluster, Process, secs};
 
 /// Each tick writes a file fifteen times, and ignores a request to stop.
@@ -177,4 +179,27 @@ fn a_single_pass_is_awaited_and_starts_no_tick_of_a_disabled_job() {
     cluster.aedile(0, "lease unfreeze");
     cluster.wait_for_exit(&pass, 0);
     assert_eq!(cluster.keys("aedile/data/job/"), [""; 0]);
+}
+
+#[test]
+fn the_api_waits_longer_than_for_other_requests_and_reports_a_timeout() {
+    for path in ["/api/v1/lease/freeze", "/api/v1/plugins/job/disable"] {
+        for (ttl, status) in [("--ttl 1m", 200), ("--ttl 5m", 504)] {
+            let mut cluster = deployed("");
+            let leader = ticking(&mut cluster, ttl);
+            let (follower, api) = serve(&mut cluster, "b", "");
+            cluster.crash(leader.machine);
+            let request = http::Request::post(path)
+                .header("host", "localhost")
+                .header("authorization", format!("Bearer {TOKEN}"))
+                .header("content-type", "application/json");
+            let call = api.call(request.body("{}".to_owned()).unwrap());
+            let began = cluster.now().0;
+            let response = cluster.within(follower.machine, |_| call);
+            assert!(cluster.now().0 - began > 30_000, "{path}");
+            assert_eq!(response.status(), status, "{}", response.body());
+            Contract::get().check("POST", path, status, "application/json", response.body());
+            assert_eq!(response.body().contains("not-stopped"), status == 504);
+        }
+    }
 }

@@ -10,8 +10,8 @@ use aedile_runtime::internal::{
 use aedile_runtime::{LeaseStatus, Role};
 use aedile_state::State;
 use aedile_state::internal::Mode;
-use aedile_storage::Store;
 use aedile_storage::internal::{CLUSTER_ID_KEY, own_key};
+use aedile_storage::{FileError, Store};
 
 use crate::Cluster;
 use crate::change::rollout::live;
@@ -86,7 +86,7 @@ async fn ask_store(reader: &Reader, cluster: &Cluster, levels: &[CheckDepth]) ->
     found
 }
 
-/// The store, if it promptly answers one request, even with an error.
+/// The store, if it promptly answers one request, even with a refusal.
 pub(crate) async fn responsive_store(cluster: &Cluster) -> Option<Store> {
     cluster
         .clock
@@ -109,8 +109,10 @@ async fn reach(cluster: &Cluster) -> Option<Store> {
         }
         None => cluster.store().ok()?,
     };
-    let _ = store.file_size(&own_key(CLUSTER_ID_KEY).ok()?).await;
-    Some(store)
+    match store.file_size(&own_key(CLUSTER_ID_KEY).ok()?).await {
+        Err(FileError::Storage(error)) if error.is_temporary() => None,
+        _ => Some(store),
+    }
 }
 
 /// The latest refusal of the running nodes, unless one of them has none.
