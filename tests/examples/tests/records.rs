@@ -185,13 +185,11 @@ async fn dry_runs_read_records_unless_that_extends_a_ttl() {
             .then_some(())
     })
     .await;
-    deploy(1, 2, "--canary 1");
-    recorded("records read: 2").await;
-    assert_contains(
-        &deploy(2, 3, "--canary 1 --wait 2m"),
-        "the canary waits for",
-    );
+    assert_contains(&deploy(2, 4, "--canary 1 --wait 2m"), "the canary waits");
     recorded(SKIPPED).await;
+    deploy(1, 2, "--wait 2m");
+    deploy(1, 2, "--canary 1 --limit commands=99");
+    recorded("records read: 2").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
