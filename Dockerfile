@@ -4,7 +4,7 @@
 # no shell. It runs as user 65532, and its root file system can be read-only.
 
 # Both stages use the same Debian release, so that they have the same C library.
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 WORKDIR /src
 COPY . .
 # Cache downloads and build output between builds. Only /out is copied to the image.

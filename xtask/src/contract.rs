@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use wit_bindgen_core::Files;
-use wit_parser::{
+use wit_bindgen_core::wit_parser::{
     Docs, Function, Interface, InterfaceId, Resolve, Type, TypeDef, TypeDefKind, TypeId, WorldId,
     WorldItem,
 };

@@ -144,8 +144,7 @@ struct Collector {
 
 impl Collector {
     fn new(url: &Url) -> anyhow::Result<Self> {
-        // Fails harmlessly if a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        aedile_tls::install_provider();
         let client = reqwest::Client::builder()
             .timeout(ANSWER)
             // Nothing polls idle connections, so a closed one would go unnoticed.

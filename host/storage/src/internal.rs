@@ -187,9 +187,8 @@ pub async fn layout(store: &Store, source: &Source) -> Result<Layout, StorageErr
     let Some(index) = fetch(position..position + length).await? else {
         return Ok(gone());
     };
-    let entries = index
-        .chunks_exact(ENTRY as usize)
-        .map(|entry| index_entry(entry, position));
+    let (entries, _) = index.as_chunks::<{ ENTRY as usize }>();
+    let entries = entries.iter().map(|entry| index_entry(entry, position));
     let invalid = || Layout::Invalid("an entry of its index is out of range".to_owned());
     let layout = if is_filler(footer) {
         Layout::Filler

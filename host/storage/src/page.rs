@@ -34,10 +34,10 @@ impl Page {
         let mut modified = None;
         elements(body, |name, text| {
             match name {
-                b"Key" => key = Some(text.to_owned()),
-                b"Size" => size = text.parse().ok(),
-                b"LastModified" => modified = DateTime::parse_from_rfc3339(text).ok(),
-                b"Contents" => {
+                "Key" => key = Some(text.to_owned()),
+                "Size" => size = text.parse().ok(),
+                "LastModified" => modified = DateTime::parse_from_rfc3339(text).ok(),
+                "Contents" => {
                     let entry = (key.take(), size.take(), modified.take());
                     let (Some(key), Some(size), Some(modified)) = entry else {
                         return Err("a listing entry has no valid key, size or timestamp");
@@ -45,8 +45,8 @@ impl Page {
                     let modified = UnixMillis(modified.timestamp_millis());
                     page.objects.push(Stored::new(key, size, modified));
                 }
-                b"IsTruncated" => page.truncated = text == "true",
-                b"NextContinuationToken" if !text.is_empty() => page.token = Some(text.to_owned()),
+                "IsTruncated" => page.truncated = text == "true",
+                "NextContinuationToken" if !text.is_empty() => page.token = Some(text.to_owned()),
                 _ => {}
             }
             Ok(())
@@ -59,9 +59,10 @@ impl Page {
 /// its exact text. Fails if the document is incomplete.
 pub(crate) fn elements(
     body: &[u8],
-    mut visit: impl FnMut(&[u8], &str) -> Result<(), &'static str>,
+    mut visit: impl FnMut(&str, &str) -> Result<(), &'static str>,
 ) -> Result<(), String> {
-    let mut reader = quick_xml::Reader::from_reader(body);
+    let body = String::from_utf8_lossy(body);
+    let mut reader = quick_xml::Reader::from_str(&body);
     reader.config_mut().expand_empty_elements = true;
     let mut text = String::new();
     let mut depth = 0_usize;
@@ -74,8 +75,8 @@ pub(crate) fn elements(
                 depth += 1;
                 text.clear();
             }
-            Event::Text(part) => text.push_str(&String::from_utf8_lossy(&part)),
-            Event::CData(part) => text.push_str(&String::from_utf8_lossy(&part)),
+            Event::Text(part) => text.push_str(&part),
+            Event::CData(part) => text.push_str(&part),
             Event::GeneralRef(name) => {
                 // Data and module keys contain no entities, so an unknown one is harmless.
                 text.push(character(&name).unwrap_or(char::REPLACEMENT_CHARACTER));
@@ -93,15 +94,15 @@ pub(crate) fn elements(
 
 /// Resolves an XML character reference. Accepts NUL, which XML forbids but services emit
 /// when a key contains it.
-fn character(name: &[u8]) -> Option<char> {
+fn character(name: &str) -> Option<char> {
     Some(match name {
-        b"amp" => '&',
-        b"lt" => '<',
-        b"gt" => '>',
-        b"quot" => '"',
-        b"apos" => '\'',
+        "amp" => '&',
+        "lt" => '<',
+        "gt" => '>',
+        "quot" => '"',
+        "apos" => '\'',
         _ => {
-            let number = std::str::from_utf8(name).ok()?.strip_prefix('#')?;
+            let number = name.strip_prefix('#')?;
             let code = match number.strip_prefix('x') {
                 Some(digits) => u32::from_str_radix(digits, 16),
                 None => number.parse(),

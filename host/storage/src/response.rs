@@ -226,19 +226,19 @@ impl BulkResponse {
         let mut error = ErrorResponse::default();
         elements(body, |name, text| {
             match name {
-                b"Key" if key.is_some() => return Err("an entry has several keys"),
-                b"Key" => key = Some(text.to_owned()),
-                b"Code" => text.trim().clone_into(&mut error.code),
-                b"Message" => text.trim().clone_into(&mut error.message),
-                b"DeleteMarker" => answer.delete_marker |= text.trim() == "true",
-                b"Deleted" => {
+                "Key" if key.is_some() => return Err("an entry has several keys"),
+                "Key" => key = Some(text.to_owned()),
+                "Code" => text.trim().clone_into(&mut error.code),
+                "Message" => text.trim().clone_into(&mut error.message),
+                "DeleteMarker" => answer.delete_marker |= text.trim() == "true",
+                "Deleted" => {
                     answer.deleted = true;
                     if let Some(key) = key.take() {
                         // An error wins over a success that names the same key.
                         answer.named.entry(key).or_insert(None);
                     }
                 }
-                b"Error" => {
+                "Error" => {
                     answer.errors = true;
                     let refusal = ErrorResponse {
                         status: 200,
@@ -317,7 +317,7 @@ pub(crate) fn root(body: &[u8]) -> Option<String> {
         let event = reader.read_event_into(&mut buffer).ok()?;
         match event {
             Event::Start(start) | Event::Empty(start) => {
-                return Some(String::from_utf8_lossy(start.local_name().as_ref()).into_owned());
+                return Some(start.local_name().as_ref().to_owned());
             }
             Event::Eof => return None,
             _ => {}

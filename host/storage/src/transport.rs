@@ -34,8 +34,7 @@ impl Connector {
         options: &StoreOptions,
         clock: &SharedClock,
     ) -> Self {
-        // This fails only if the process has a provider already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        aedile_tls::install_provider();
         let ca_bundle = variables.get("AWS_CA_BUNDLE").and_then(|path| {
             read_settings(path.as_ref())
                 .inspect_err(|error| {

@@ -1,9 +1,24 @@
-//! Why a TLS certificate was refused. This crate is internal to Aedile, and its API may change in
-//! any release.
-//!
-//! Each client words its own remedy, because each has other settings for its certificates.
+//! What Aedile's TLS clients share. This crate is internal to Aedile, and its API may change in any
+//! release.
 
-/// The reason for which rustls refused a certificate.
+use rustls::crypto::CryptoProvider;
+
+/// The cryptography of every client.
+#[expect(
+    deprecated,
+    reason = "it lacks post-quantum key exchange, but sqlx and object_store link ring too"
+)]
+pub fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// Makes [`provider`] the default, unless the process has one. An HTTP client needs that.
+pub fn install_provider() {
+    let _ = provider().install_default();
+}
+
+/// The reason for which rustls refused a certificate. Each client words its own remedy, because each
+/// has other settings for its certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CertificateFault {

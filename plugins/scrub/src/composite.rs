@@ -25,8 +25,12 @@ pub(crate) fn parts(host: &impl Host, id: ObjectId) -> Result<Option<Vec<ObjectI
         if links.len() != length as usize {
             return Ok(None);
         }
-        let links = links.chunks_exact(LINK as usize);
-        parts.extend(links.filter_map(|link| Some(u64::from_be_bytes(*link.first_chunk()?))));
+        let (links, _) = links.as_chunks::<{ LINK as usize }>();
+        parts.extend(
+            links
+                .iter()
+                .filter_map(|link| Some(u64::from_be_bytes(*link.first_chunk()?))),
+        );
     }
     // A part is always older than its composite.
     Ok(parts.iter().all(|&part| part < id).then_some(parts))

@@ -43,7 +43,7 @@ impl Toolchain {
         if on_path("node").is_none() {
             absent::<()>(
                 "node",
-                "install Node.js 20 or newer (apt-get install nodejs npm)",
+                "install Node.js 26 or newer (apt-get install nodejs npm)",
             );
         }
         let found = toolchains().join("js/node_modules");

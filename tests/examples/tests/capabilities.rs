@@ -23,8 +23,8 @@ const NAME: &str = "capabilities";
 /// A component, because core modules cannot import WASI.
 pub(crate) static MODULE: LazyLock<Arc<[u8]>> = LazyLock::new(|| {
     let core = build(Language::Rust, "tests/examples/guests/capabilities", NAME);
-    let encoder = wit_component::ComponentEncoder::default().module(&core);
-    encoder.unwrap().encode().unwrap().into()
+    let mut encoder = wit_component::ComponentEncoder::default();
+    encoder.module(&core).unwrap().encode().unwrap().into()
 });
 
 /// The grants that a module requests, with appends limited to `/out`.

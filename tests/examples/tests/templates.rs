@@ -291,9 +291,9 @@ fn build_runs_npm_when_the_packages_are_out_of_date() {
     assert_first("ci");
     symlink(Toolchain::node_modules(), project.join("node_modules")).expect("a link");
     assert_first("run build");
-    replace(&project.join("package.json"), "0.25.10", "0.25.11");
+    replace(&project.join("package.json"), "0.28.2", "0.28.3");
     assert_first("install");
-    replace(&project.join("package-lock.json"), "0.25.10", "0.25.11");
+    replace(&project.join("package-lock.json"), "0.28.2", "0.28.3");
     assert_first("ci");
 }
 

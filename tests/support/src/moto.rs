@@ -39,7 +39,7 @@ impl Moto {
         if let Some(tls) = tls {
             command.args(["-c", &tls.path("server.crt"), "-k", &tls.path("server.key")]);
         }
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        aedile_tls::install_provider();
         let client = reqwest::Client::builder()
             .no_proxy()
             .danger_accept_invalid_certs(true)

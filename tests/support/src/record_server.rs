@@ -107,7 +107,7 @@ impl RecordServer {
 
 /// An HTTP client for loopback.
 pub fn client() -> reqwest::Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    aedile_tls::install_provider();
     reqwest::Client::builder()
         .no_proxy()
         .build()

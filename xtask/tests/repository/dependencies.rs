@@ -12,7 +12,10 @@ const MAY_SEE: [(&str, &[&str]); 15] = [
     ("aedile-state", &[]),
     ("aedile-tls", &[]),
     ("aedile-sql", &["aedile-clock", "aedile-tls"]),
-    ("aedile-database", &["aedile-clock", "aedile-sql"]),
+    (
+        "aedile-database",
+        &["aedile-clock", "aedile-sql", "aedile-tls"],
+    ),
     (
         "aedile-log",
         &["aedile-clock", "aedile-sql", "aedile-state"],
@@ -33,6 +36,7 @@ const MAY_SEE: [(&str, &[&str]); 15] = [
             "aedile-storage",
             "aedile-engine",
             "aedile-supply",
+            "aedile-tls",
         ],
     ),
     ("aedile-builtins", &["aedile-runtime"]),
@@ -70,6 +74,7 @@ const MAY_SEE: [(&str, &[&str]); 15] = [
             "aedile-admin",
             "aedile-builtins",
             "aedile-sql",
+            "aedile-tls",
             "aedile-clock",
             "aedile-state",
             "aedile-log",

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::development::VARIABLE;
 use super::{BuildError, Project, run};
 
-const INSTALL: &str = "install Node.js 20 or newer with npm";
+const INSTALL: &str = "install Node.js 26 or newer with npm";
 /// The tables of `package.json` whose packages must be installed.
 const TABLES: [&str; 2] = ["dependencies", "devDependencies"];
 

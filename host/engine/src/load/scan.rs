@@ -275,7 +275,7 @@ impl<'o> Pass<'o> {
 
     fn body(&mut self, body: &FunctionBody<'_>) -> Result<(), LoadError> {
         at_most(
-            body.range().len() as u64,
+            body.as_bytes().len() as u64,
             "the size of a function in bytes",
             self.options.function_bytes,
         )?;
@@ -438,10 +438,10 @@ fn validate(bytes: &[u8]) -> Result<Types, LoadError> {
 /// (instance). Counting these pairs gives an upper bound without parsing.
 pub(super) fn check_type_depth(
     bytes: &[u8],
-    section: std::ops::Range<usize>,
+    section: std::ops::Range<u64>,
 ) -> Result<(), LoadError> {
     let pairs = bytes
-        .get(section)
+        .get(section.start as usize..section.end as usize)
         .unwrap_or_default()
         .windows(2)
         .filter(|pair| matches!(pair, [1, 0x41 | 0x42]))

@@ -47,7 +47,7 @@ fn encode(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
         ComponentEncoder::default()
             .validate(false)
             .module(module)
-            .and_then(|mut encoder| encoder.encode())
+            .and_then(ComponentEncoder::encode)
     });
     match encoded {
         Ok(encoded) => encoded.map_err(|error| LoadError::Wrap {

@@ -61,7 +61,10 @@ pub(super) fn is_stored(state: &State, name: &str, record: &Record) -> bool {
     struct Stored {
         idempotent_module: bool,
     }
-    let has_module = |number: &u64| matches!(revision(state, name, *number), Some(Ok(found)) if found.record.module.digest() == record.module.digest());
+    let has_module = |number: &u64| {
+        let found = revision(state, name, *number).and_then(Result::ok);
+        found.is_some_and(|found| found.record.module.digest() == record.module.digest())
+    };
     let number = numbers(state, name).find(has_module);
     let value = number.and_then(|number| state.kv_get(&revision_key(name, number)));
     let stored = value.and_then(|value| serde_json::from_slice::<Stored>(value).ok());

@@ -89,7 +89,7 @@ pub(super) async fn follow(context: &NodeContext) -> Infallible {
     loop {
         if Mode::of(&deps.log.view().state).has_picomq_nodes() {
             (context.admission.knowledge).send_replace(StoreKnowledge::Current);
-            return std::future::pending().await;
+            match std::future::pending::<Infallible>().await {}
         }
         let premises = Premises::of(context);
         let began = deps.clock.boot();

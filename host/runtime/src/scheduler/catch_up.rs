@@ -31,7 +31,7 @@ pub(super) struct CatchUp {
 impl CatchUp {
     pub(super) fn of(loaded: &LoadedPlugin, state: &State, now: UnixMillis) -> Self {
         let config = &loaded.settings.config;
-        let job = Some(loaded.manifest().name.as_str()).filter(|_| loaded.is_builtin);
+        let job = loaded.is_builtin.then_some(loaded.manifest().name.as_str());
         let is_per_period = job == Some("sql") && takes_scheduled_time(config);
         // Any other plugin must tolerate a tick that is repeated under its run's id.
         let is_replayable = match (job, config["mode"].as_str()) {

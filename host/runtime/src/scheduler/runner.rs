@@ -282,7 +282,7 @@ impl Runner {
             let waiting = Waiting::new(wait.clone(), earlier.as_ref(), turn, guards.boot());
             self.waiting = Some(waiting);
             leader.stats.set_wait(loaded.name(), Some(wait.clone()));
-            self.health.waiting(Some(wait).filter(|_| counts));
+            self.health.waiting(counts.then_some(wait));
         } else if counts {
             drop(turn);
             self.health.ticked(loaded, &ticked).await;

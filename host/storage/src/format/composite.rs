@@ -107,8 +107,9 @@ pub(crate) fn links(list: &[u8], expected: u64) -> Composite {
             entries.len() as u64 / LINK
         ));
     }
-    let ids = entries
-        .chunks_exact(LINK as usize)
+    let (links, _) = entries.as_chunks::<{ LINK as usize }>();
+    let ids = links
+        .iter()
         .filter_map(|entry| entry.first_chunk::<8>())
         .map(|id| u64::from_be_bytes(*id));
     Composite::Links(ids.collect())

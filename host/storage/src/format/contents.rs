@@ -90,7 +90,8 @@ pub(crate) fn index(tail: &[u8], size: u64) -> Result<(u64, u64), ObjectIndex> {
 }
 
 fn last_blocks(index: &[u8]) -> ObjectIndex {
-    let blocks = index.chunks_exact(ENTRY as usize).filter_map(|entry| {
+    let (entries, _) = index.as_chunks::<{ ENTRY as usize }>();
+    let blocks = entries.iter().filter_map(|entry| {
         let (stream, rest) = entry.split_first_chunk()?;
         let (start, rest) = rest.split_first_chunk()?;
         let (length, rest) = rest.split_first_chunk()?;

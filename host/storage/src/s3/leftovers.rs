@@ -113,7 +113,7 @@ impl S3Store {
         let (body, _) = self.fetch(&VERSIONING, "", &[("versioning", "")]).await?;
         let mut status = String::new();
         elements(&body, |name, text| {
-            if name == b"Status" {
+            if name == "Status" {
                 status = line(text);
             }
             Ok(())
@@ -188,7 +188,7 @@ impl S3Store {
         };
         let mut written = None;
         let parsed = elements(&body, |name, text| {
-            if name == b"LastModified" {
+            if name == "LastModified" {
                 written = written.max(parse_time(text));
             }
             Ok(())
@@ -210,12 +210,12 @@ impl S3Store {
             let mut truncated = false;
             elements(&body, |name, text| {
                 match name {
-                    b"Size" => {
+                    "Size" => {
                         bytes = bytes
                             .saturating_add(text.parse().map_err(|_| "a part has no valid size")?)
                     }
-                    b"IsTruncated" => truncated = text == "true",
-                    b"NextPartNumberMarker" => text.clone_into(&mut after),
+                    "IsTruncated" => truncated = text == "true",
+                    "NextPartNumberMarker" => text.clone_into(&mut after),
                     _ => {}
                 }
                 Ok(())
@@ -295,20 +295,20 @@ fn parse_page(
     elements(body, |name, text| {
         let nonempty = || (!text.is_empty()).then(|| text.to_owned());
         match name {
-            b"Key" => fields.key = nonempty(),
-            b"UploadId" | b"VersionId" => fields.id = nonempty(),
-            b"Initiated" | b"LastModified" => fields.created = parse_time(text),
-            b"Size" => fields.size = text.parse().ok(),
-            b"IsLatest" => fields.current = text.parse().ok(),
-            b"Upload" | b"Version" | b"DeleteMarker" => {
-                let entry = std::mem::take(&mut fields).into_entry(kind, name == b"DeleteMarker");
+            "Key" => fields.key = nonempty(),
+            "UploadId" | "VersionId" => fields.id = nonempty(),
+            "Initiated" | "LastModified" => fields.created = parse_time(text),
+            "Size" => fields.size = text.parse().ok(),
+            "IsLatest" => fields.current = text.parse().ok(),
+            "Upload" | "Version" | "DeleteMarker" => {
+                let entry = std::mem::take(&mut fields).into_entry(kind, name == "DeleteMarker");
                 entries.push(entry.ok_or(
                     "a listing entry has no valid key, id, size, timestamp or IsLatest flag",
                 )?);
             }
-            b"IsTruncated" => truncated = text == "true",
-            b"NextKeyMarker" => next_key = nonempty(),
-            b"NextUploadIdMarker" | b"NextVersionIdMarker" => next_id = nonempty(),
+            "IsTruncated" => truncated = text == "true",
+            "NextKeyMarker" => next_key = nonempty(),
+            "NextUploadIdMarker" | "NextVersionIdMarker" => next_id = nonempty(),
             _ => {}
         }
         Ok(())

@@ -264,7 +264,7 @@ async fn nothing_is_sent_through_a_shut_gate_and_what_was_sent_ends() {
     let left = AtomicU64::new(3);
     let gate = || {
         let open = |left: u64| left.checked_sub(1);
-        let left = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open);
+        let left = left.try_update(Ordering::Relaxed, Ordering::Relaxed, open);
         left.ok()
             .map(|left| Duration::from_millis((left - 1) * 100))
     };

@@ -87,8 +87,7 @@ impl Registry {
     /// # Errors
     /// Fails if the HTTP client cannot be built, for example without root certificates.
     pub fn new(options: RegistryOptions, clock: SharedClock) -> Result<Self, SupplyError> {
-        // This fails only if a provider is already installed, which is fine.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        aedile_tls::install_provider();
         let protocol = if options.plain_http {
             ClientProtocol::Http
         } else {

@@ -106,7 +106,7 @@ pub fn module(name: &str, text: &str) -> Vec<u8> {
 pub fn component(name: &str) -> Vec<u8> {
     wit_component::ComponentEncoder::default()
         .module(&guest(name))
-        .and_then(|mut encoder| encoder.encode())
+        .and_then(wit_component::ComponentEncoder::encode)
         .unwrap_or_else(|error| panic!("{name}: {error:#}"))
 }
 
@@ -158,7 +158,7 @@ fn rest(text: &str) -> String {
 /// If the WIT files cannot be read, or a change changes nothing.
 pub fn embed(module: &mut Vec<u8>, changes: &[(&str, &str)]) {
     let (resolve, world) = world(changes);
-    wit_component::embed_component_metadata(module, &resolve, world, StringEncoding::UTF8)
+    wit_component::embed_component_metadata(module, &resolve, world, StringEncoding::UTF8, false)
         .expect("metadata that can be encoded");
 }
 
@@ -233,7 +233,7 @@ pub fn imports() -> Vec<Import> {
         };
         let interface = &resolve.interfaces[*id];
         for function in interface.functions.values() {
-            let core = resolve.wasm_signature(AbiVariant::GuestImport, function);
+            let core = resolve.wasm_signature(world, AbiVariant::GuestImport, function);
             found.push(Import {
                 interface: interface.name.clone().unwrap_or_default(),
                 function: function.name.clone(),

@@ -15,7 +15,7 @@ use sqlx::postgres::PgSslMode;
 
 /// Reads the files, and so blocks.
 pub(super) fn load(tls: &Tls) -> Result<ClientConfig, BoxDynError> {
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = Arc::new(aedile_tls::provider());
     let verifier = Verifier {
         check: match tls.mode {
             PgSslMode::VerifyFull => Check::ChainAndName(roots(tls)?),

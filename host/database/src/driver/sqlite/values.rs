@@ -40,6 +40,10 @@ pub(super) fn bind(
 }
 
 pub(super) fn columns(statement: &rusqlite::Statement<'_>) -> Vec<Column> {
+    #[allow(
+        clippy::useless_conversion,
+        reason = "older versions of rusqlite return a vector"
+    )]
     let columns = statement.columns().into_iter();
     columns
         .map(|column| Column::new(column.name(), column.decl_type().unwrap_or_default()))

@@ -33,8 +33,7 @@ pub(crate) const HTTP_REQUEST: &str = "HttpRequest";
 
 /// A client that sends each request once, and only to the host in its URL.
 pub(crate) fn direct_client() -> reqwest::ClientBuilder {
-    // This fails only if the process has a provider already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    aedile_tls::install_provider();
     reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .retry(reqwest::retry::never())

@@ -124,7 +124,7 @@ impl HttpProxy {
         // The matcher does not apply `*` to addresses.
         let is_everything = self.exceptions.iter().any(|entry| entry == "*");
         let matcher = Matcher::builder().all("http://any");
-        let matcher = matcher.no(self.exceptions.join(",")).build();
+        let matcher = matcher.no(self.exceptions.join(",")).build_lossy();
         let uri = origin.to_string().parse();
         is_everything || uri.is_ok_and(|uri| matcher.intercept(&uri).is_none())
     }

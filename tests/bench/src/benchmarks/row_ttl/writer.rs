@@ -1,5 +1,6 @@
 //! An application that updates rows across the table on a fixed schedule.
 
+use std::f64::consts::GOLDEN_RATIO;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
@@ -12,8 +13,6 @@ use crate::Samples;
 
 const PERIOD_MILLIS: u32 = 10;
 const PERIOD: Duration = Duration::from_millis(PERIOD_MILLIS as u64);
-/// The fractional parts of its multiples are spread evenly, however few there are.
-const GOLDEN_RATIO: f64 = 1.618_033_988_749_895;
 
 struct Update {
     due: UnixMillis,
@@ -81,6 +80,7 @@ impl Writer {
 
     /// Leaves the row's time alone, so that the same rows expire as without a writer.
     async fn update(&mut self, number: u32) -> sqlx::Result<()> {
+        // The fractional parts of these multiples are spread evenly, however few there are.
         let key = (f64::from(number) * GOLDEN_RATIO).fract() * self.rows as f64;
         let update = format!("UPDATE {NAME} SET hits = hits + 1 WHERE id = $1");
         let update = sqlx::query(AssertSqlSafe(update)).bind(key as i64);
