@@ -14,7 +14,7 @@ use aedile_database::simulation::{Connector, Failure, Request, Transport};
 use aedile_database::{KEY_TABLE, Rows, Statement, Value};
 use async_trait::async_trait;
 
-use crate::effects::{Fate, SLOW};
+use crate::effects::{Fate, INSERT, SLOW};
 use crate::world::{Nanos, Port, Server, Shared, World, nanos};
 
 /// The statement that a job must apply once for each run.
@@ -57,6 +57,8 @@ struct Session {
     process: (usize, u64),
     claim: Option<Claim>,
     has_charged: bool,
+    /// A statement of `effects` that has not committed.
+    pending: Option<Statement>,
     busy_until: Nanos,
 }
 
@@ -102,6 +104,7 @@ impl Application {
             process,
             claim: None,
             has_charged: false,
+            pending: None,
             busy_until: now,
         };
         self.sessions.insert(self.connections, session);
@@ -121,7 +124,7 @@ impl Application {
             Request::Run(statement) => self.run(&mut session, statement, now),
             Request::Commit => Ok(self.commit(&mut session)?),
             Request::Rollback => {
-                (session.claim, session.has_charged) = (None, false);
+                (session.claim, session.has_charged, session.pending) = (None, false, None);
                 Ok(Reply::changed(0))
             }
             other => panic!("the application does not serve {other:?}"),
@@ -130,7 +133,11 @@ impl Application {
         reply
     }
 
-    /// The reply to a statement of `effects`.
+    fn take_pending(&mut self, id: u64) -> Option<Statement> {
+        self.sessions.get_mut(&id)?.pending.take()
+    }
+
+    /// The reply to the commit of such a statement.
     fn answer(&mut self, id: u64, fate: Fate, now: Nanos) -> Result<Reply, Failure> {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.busy_until = now + nanos(SLOW);
@@ -145,9 +152,10 @@ impl Application {
 
     fn commit(&mut self, session: &mut Session) -> Result<Reply, Failure> {
         let Some(claim) = session.claim.take() else {
-            let charges = self.keyless_charges.as_mut();
-            *charges.expect("W4: a run has committed without its key") +=
-                u64::from(mem::take(&mut session.has_charged));
+            if mem::take(&mut session.has_charged) {
+                let charges = self.keyless_charges.as_mut();
+                *charges.expect("W4: a run has committed without its key") += 1;
+            }
             return Ok(Reply::changed(0));
         };
         let outage = self.next_outage.take();
@@ -182,6 +190,10 @@ impl Application {
         // The job `sql` connects with it.
         if text == "SELECT 1" {
             return Ok(Reply::changed(0));
+        }
+        if text.starts_with(INSERT) {
+            session.pending = Some(statement.clone());
+            return Ok(Reply::changed(1));
         }
         if text == CHARGE {
             if self.lacks_table {
@@ -254,14 +266,14 @@ impl Client {
         let serve = move |world: &mut World| {
             let (process, now) = ((machine, world.machines[machine].starts), world.now);
             let id = session.unwrap_or_else(|| world.application.connect(process, now));
-            let fate = match &request {
-                Request::Run(statement) => world.execute(statement),
-                _ => None,
-            };
-            match fate {
-                Some(fate) => (id, world.application.answer(id, fate, now)),
-                None => (id, world.application.serve(id, &request, now)),
+            let reply = world.application.serve(id, &request, now);
+            if matches!(request, Request::Commit)
+                && let Some(statement) = world.application.take_pending(id)
+            {
+                let fate = world.execute(&statement);
+                return (id, world.application.answer(id, fate, now));
             }
+            (id, reply)
         };
         let answer = self.port.ask(Server::Database, serve).await;
         let (id, reply) = answer.map_err(|_| Failure::Disconnected)?;

@@ -72,9 +72,9 @@ impl World {
         fate
     }
 
-    /// Serves a statement, if it has an effect.
-    pub(crate) fn execute(&mut self, statement: &Statement) -> Option<Fate> {
-        let values = statement.text.strip_prefix(INSERT)?;
+    /// Commits a statement that begins with [`INSERT`].
+    pub(crate) fn execute(&mut self, statement: &Statement) -> Fate {
+        let values = &statement.text[INSERT.len()..];
         let mut values = values.trim_start_matches('(').split(", ");
         let job = values.next().expect("a job").trim_matches('$');
         let step = values.next().and_then(|step| step.parse().ok());
@@ -86,7 +86,7 @@ impl World {
             }
             other => panic!("neither a run nor a run and its time: {other:?}"),
         };
-        Some(self.receive(job, run_id, step.expect("a step"), period))
+        self.receive(job, run_id, step.expect("a step"), period)
     }
 }
 

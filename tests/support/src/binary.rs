@@ -32,9 +32,9 @@ pub fn path() -> &'static Path {
                 build.env_remove(name);
             }
         }
-        // target/<profile>/deps/<test>
+        // target/<profile>/build/<package>/<hash>/out/<test>
         let test = std::env::current_exe().expect("a test knows its own path");
-        let directory = test.ancestors().nth(2).expect("the profile's directory");
+        let directory = test.ancestors().nth(5).expect("the profile's directory");
         let profile = directory.file_name().filter(|name| *name != "debug");
         let status = build
             // Use the same features and profile as this test, so that nothing is compiled twice.

@@ -136,6 +136,14 @@ impl UnsettledRun {
         (last_recorded_run(state, plugin) <= Some(latest.since)).then_some(latest)
     }
 
+    /// When the plugin's last request without an input began, of those that are unsettled.
+    /// A removal does not hide it.
+    pub(crate) fn last_request_time(state: &State, plugin: &str) -> Option<i64> {
+        let runs = stored(state, &key(plugin, "")).into_iter();
+        let requested = runs.filter(|run| run.request.is_some() && run.input.is_none());
+        requested.map(|run| run.began).max()
+    }
+
     /// The commands that store it, and drop the plugin's oldest.
     pub(crate) fn store(mut self, state: &State) -> Vec<Command> {
         let mut others = stored(state, &key(&self.plugin, ""));

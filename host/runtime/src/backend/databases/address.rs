@@ -41,7 +41,7 @@ impl Address {
         }
     }
 
-    /// Blocks.
+    /// Blocks if the URL is in a file.
     pub(super) fn read(&self) -> Result<DatabaseUrl, String> {
         let secret = self.secret().clone();
         let url = match (&secret.source, &self.metadata_file) {
@@ -73,6 +73,9 @@ impl Address {
 #[async_trait]
 impl UrlSource for Address {
     async fn url(&self) -> Result<DatabaseUrl, String> {
+        if !matches!(self.secret().source, Source::File(_)) {
+            return self.read();
+        }
         let address = self.clone();
         let read = tokio::task::spawn_blocking(move || address.read());
         read.await.map_err(|error| error.to_string())?

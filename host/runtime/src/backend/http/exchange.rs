@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::SharedClock;
+use aedile_clock::{SharedClock, Workers};
 use aedile_engine::wit::{CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Response};
 use aedile_state::State;
 use aedile_storage::internal::with_certificate_remedy;
@@ -128,7 +128,7 @@ impl Outbound {
         let origin = request.origin.clone();
         let rule = self.rule(plugin, &origin)?;
         let exchange = async {
-            let mut secrets = blocking(move || {
+            let mut secrets = blocking(clock.workers(), move || {
                 Secrets::read(&rule.secrets, &rule.origin)
                     .map_err(|reason| failed(&rule.origin, &reason))
             })
@@ -147,7 +147,6 @@ impl Outbound {
                 secrets: &secrets,
                 handling,
                 has_lease,
-                #[cfg(feature = "simulation")]
                 clock,
             };
             let received = match handling.options.redirects {
@@ -175,10 +174,10 @@ impl Outbound {
     }
 
     /// Resolves the origin or its proxy, and returns a client for those addresses, unless one is protected.
-    async fn client(&self, rule: Arc<Rule>) -> Result<Client, CallError> {
+    async fn client(&self, rule: Arc<Rule>, workers: Workers) -> Result<Client, CallError> {
         let (protected, note) = (self.protected.clone(), self.route_note(&rule.origin));
         let proxy = self.proxy.server(&rule.origin).cloned();
-        blocking(move || {
+        blocking(workers, move || {
             let origin = &rule.origin;
             // Behind a proxy, a node may be unable to resolve outside names, or slow to find that out.
             if proxy.is_some() && protected.has_port_of(origin) {
@@ -214,7 +213,6 @@ struct Exchange<'a, L> {
     secrets: &'a Secrets,
     handling: &'a Handling,
     has_lease: L,
-    #[cfg(feature = "simulation")]
     clock: &'a SharedClock,
 }
 
@@ -292,7 +290,8 @@ impl<L: Fn() -> bool> Exchange<'_, L> {
 
     async fn hop(&self, request: &CheckedRequest) -> Result<reqwest::Response, CallError> {
         let (outbound, origin) = (self.outbound, &request.origin);
-        let client = outbound.client(outbound.rule(self.plugin, origin)?).await?;
+        let rule = outbound.rule(self.plugin, origin)?;
+        let client = outbound.client(rule, self.clock.workers()).await?;
         if !(self.has_lease)() {
             return Err(failed(origin, "the lease has ended"));
         }
@@ -358,13 +357,11 @@ fn location(response: &reqwest::Response) -> Option<String> {
 
 /// Runs work that changes nothing, so it may outlive a cancelled request.
 pub(super) async fn blocking<T: Send + 'static>(
+    workers: Workers,
     work: impl FnOnce() -> Result<T, CallError> + Send + 'static,
 ) -> Result<T, CallError> {
-    #[cfg(feature = "simulation")]
-    if super::simulation::is_routed() {
-        return work();
-    }
-    tokio::task::spawn_blocking(work)
+    workers
+        .run(work)
         .await
         .map_err(|error| CallError::new(ErrorKind::Unavailable, error.to_string()))?
 }

@@ -1,5 +1,6 @@
 //! Reads a response within the size limit, decompresses it and masks its secrets.
 
+use aedile_clock::Workers;
 use aedile_engine::wit::{CallError, ErrorKind, Header, Response};
 use reqwest::header::CONTENT_ENCODING;
 
@@ -56,7 +57,11 @@ pub(super) async fn receive(
         body.extend_from_slice(&chunk);
     }
     if let Some(encoding) = encoding.filter(|encoding| !encoding.is_identity()) {
-        let decoded = blocking(move || Ok(encoding.decode(body, max_body))).await?;
+        let decoded = blocking(
+            Workers::Threads,
+            move || Ok(encoding.decode(body, max_body)),
+        )
+        .await?;
         body = decoded.map_err(|error| undecodable(&error, origin, handling))?;
     }
     Ok(Response {

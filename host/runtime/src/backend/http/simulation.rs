@@ -19,10 +19,6 @@ pub fn route(receiver: Option<Receiver>) {
     RECEIVER.set(receiver);
 }
 
-pub(super) fn is_routed() -> bool {
-    RECEIVER.with_borrow(Option::is_some)
-}
-
 pub(super) fn send(
     clock: &SharedClock,
     request: &Request,

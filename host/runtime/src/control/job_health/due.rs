@@ -8,6 +8,7 @@ use super::facts::Facts;
 use crate::control::read::{is_removed_since, numbers};
 use crate::control::repetition::Repetition;
 use crate::control::resumable::{OpenRunSummary, open_run_key};
+use crate::control::unsettled::UnsettledRun;
 use crate::control::{Record, Schedule, latest_number, revision};
 use crate::model::timetable::next_cron_runs;
 
@@ -87,7 +88,8 @@ pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
     Some(next_cron_runs(cron, UnixMillis(after), 1).first()?.0)
 }
 
-/// When the job last ran according to the log. The start of a cron schedule does not count.
+/// When the job last ran according to the log. The start of a cron schedule does not count, but a failed
+/// request that may have taken effect does.
 pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
     let is_run = |time: &i64| {
         let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
@@ -95,7 +97,10 @@ pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
         times.find(|set| set <= time) != Some(*time)
     };
     let by_cron = recorded(state, CRON_RUNS, name).filter(is_run);
-    recorded(state, INTERVAL_RUNS, name).max(by_cron)
+    let by_request = UnsettledRun::last_request_time(state, name);
+    recorded(state, INTERVAL_RUNS, name)
+        .max(by_cron)
+        .max(by_request)
 }
 
 /// The same for a job that is being replaced, whose unfinished run counts too.

@@ -6,7 +6,7 @@ use aedile_clock::{BootInstant, UnixMillis};
 
 use super::{RETRY_DELAY, RecordedSchedule, without_jump};
 use crate::backend::Backend as _;
-use crate::control::unsettled;
+use crate::control::unsettled::{self, UnsettledRun};
 use crate::host::run::IdUse;
 use crate::model::elapsed;
 use crate::model::entropy::nonce;
@@ -162,9 +162,7 @@ impl RecordedSchedule {
             }
             self.run = Some(run);
         }
-        let is_whole_run =
-            ticked.status() == TickStatus::Finished && !ticked.had_input && !ticked.is_retry;
-        if let Some(started) = started.filter(|_| is_whole_run) {
+        if let Some(started) = started.filter(|_| self.counts_as_run(loaded, ticked)) {
             self.note_latest(loaded, last_tick(loaded, started));
         }
         if change == ScheduleChange::RunCompleted {
@@ -189,6 +187,20 @@ impl RecordedSchedule {
         {
             self.report_interruption(loaded, attempt).await;
         }
+    }
+
+    /// Whether a tick has completed a run from which an interval counts. A retry moves no schedule, and
+    /// must not hide the doubt about another run.
+    fn counts_as_run(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+        let is_only_doubt = || {
+            let state = &self.guards.backend.latest().state;
+            UnsettledRun::at_risk_of_repeat(state, loaded.name()).is_none_or(|failed| {
+                (ticked.run.as_ref()).is_some_and(|run| run.id == failed.run_id)
+            })
+        };
+        ticked.status() == TickStatus::Finished
+            && !ticked.had_input
+            && (!ticked.is_retry || (loaded.timetable.interval().is_none() && is_only_doubt()))
     }
 
     /// Notes the last tick of a run that has ended. An interval that is set later counts from it,

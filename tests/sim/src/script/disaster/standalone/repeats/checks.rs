@@ -106,10 +106,9 @@ impl Script<'_> {
                     .push(entry.clone());
             }
         }
-        let listed = self.cluster.json(&format!(
-            "runs requested --plugin {} --limit 1000",
-            job.name
-        ));
+        let listed = self
+            .cluster
+            .json(&format!("runs requested --plugin {} --all", job.name));
         let requests: &[Value] = listed["requests"].as_array().expect("a list");
         for id in &job.requests {
             assert!(

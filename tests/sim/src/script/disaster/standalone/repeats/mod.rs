@@ -140,7 +140,6 @@ impl Job {
         } else {
             ""
         };
-        // The preflight of a job without a key reads its URL on another thread.
         format!(
             "plugin deploy {module} --instance {instance} --force --grant state,commands.put-kv,{grant} \
              {schedule} {idempotent} {} --plugin-config '{}'",

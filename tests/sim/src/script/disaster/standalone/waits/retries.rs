@@ -119,11 +119,17 @@ impl Script<'_> {
             self.assert_doubt(&job, &run_id);
             if self.cluster.chance(300) {
                 self.remove_and_deploy_again(&job, &run_id);
+            } else if self.cluster.chance(300) {
+                self.set_interval(&job);
             }
         }
 
         self.application(|application| application.is_down = false);
         self.settle("W4", &job, &run_id, &run_id);
+        if self.cluster.chance(300) {
+            self.set_interval(&job);
+            assert_eq!(self.charges(&job).len(), 1, "W4: a change has run {job}");
+        }
         self.cluster.fired(match outage {
             Outage::BeforeCommit => "W4: a retry applied a run",
             Outage::BeforeReply => "W4: a retry found a run applied",
@@ -136,9 +142,15 @@ impl Script<'_> {
         }
     }
 
+    /// Gives the job an interval, which counts from its only run.
+    fn set_interval(&mut self, job: &str) {
+        self.cluster
+            .aedile(0, &format!("plugin set {job} --every 24h"));
+        self.cluster.advance(PROMPTLY);
+    }
+
     fn set_mode(&mut self, job: &str, mode: &str) {
         let (instance, config) = (job.trim_start_matches("sql."), config(SECONDS, mode));
-        // The preflight of a job without a key reads its URL on another thread.
         let line =
             format!("plugin deploy sql --instance {instance} --force --plugin-config '{config}'");
         self.cluster.aedile(0, &line);
@@ -209,16 +221,9 @@ impl Script<'_> {
     fn remove_and_deploy_again(&mut self, job: &str, run_id: &str) {
         self.cluster.aedile(0, &format!("plugin remove {job}"));
         self.assert_retry_refused(run_id);
+        let schedule = self.cluster.pick(&["--on-demand", "--every 24h"]);
         let deploy = deploy_line(job, SECONDS, "--force");
-        let notes = self
-            .cluster
-            .json(&format!("{deploy} --every 24h --dry-run"))["notes"]
-            .to_string();
-        assert!(
-            notes.contains(run_id),
-            "W9: a deploy after a removal hides a run: {notes}"
-        );
-        self.cluster.aedile(0, &format!("{deploy} --on-demand"));
+        self.cluster.aedile(0, &format!("{deploy} {schedule}"));
         self.cluster.fired("W4: a removed job's run was settled");
     }
 
@@ -250,18 +255,10 @@ impl Script<'_> {
         if request.is_none() {
             let change = format!("plugin set {job} --limit memory=32MiB --dry-run");
             self.assert_retry_advised(&change, run_id);
-            let notes = self
-                .cluster
-                .json(&format!("plugin set {job} --every 24h --dry-run"))["notes"]
-                .to_string();
-            assert!(
-                notes.contains(run_id),
-                "W9: a change to an interval hides a run: {notes}"
-            );
         }
         let line = match request {
             Some(id) => format!("runs cancel {id}"),
-            None => format!("plugin set {job} {NEVER} --wait"),
+            None => format!("plugin set {job} --on-demand --wait"),
         };
         let (code, _) = self.cluster.attempt(&line);
         self.cluster.advance(PROMPTLY);
