@@ -311,5 +311,5 @@ fn the_setting_is_exported_and_can_be_taken_back() {
     let exported = cluster.aedile(0, "export");
     assert!(exported.contains("idempotent = true"), "{exported}");
     cluster.aedile(0, "plugin set job --idempotent=false");
-    assert_eq!(shown(&mut cluster), Value::Null);
+    assert_eq!(shown(&mut cluster), json!({}));
 }

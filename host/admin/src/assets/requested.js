@@ -59,7 +59,7 @@ function parseInput(text) {
       }),
     };
   } catch (error) {
-    throw new Error(`Cannot send the input as JSON: ${/** @type {Error} */ (error).message}`);
+    throw new Error(`Cannot send the input as JSON: ${/** @type {Error} */ (error).message}`, { cause: error });
   }
 }
 

@@ -109,7 +109,7 @@ async function deployRequest(form) {
   try {
     if (config) Object.assign(settings, { config: JSON.parse(config) });
   } catch (error) {
-    throw new Error(`the configuration is not valid JSON: ${/** @type {Error} */ (error).message}`);
+    throw new Error(`the configuration is not valid JSON: ${/** @type {Error} */ (error).message}`, { cause: error });
   }
   return {
     module: await base64(/** @type {File} */ (form.get('module'))),

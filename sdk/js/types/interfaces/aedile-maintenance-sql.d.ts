@@ -4,6 +4,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * `sql.query`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function dialect(database: string): string;
   /**
@@ -11,6 +13,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * none. Needs the grant `sql.query`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function query(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
@@ -19,6 +23,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * Needs the grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function begin(database: string, key: string | undefined): Start;
   /**
@@ -27,6 +33,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * statement. Needs the destructive grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function execute(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
@@ -35,6 +43,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * committed. Needs the grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function commit(database: string, stored: Uint8Array): void;
   /**
@@ -42,6 +52,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * `sql.execute`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function rollback(database: string): void;
   /**
@@ -49,6 +61,8 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * tick repeats it. Needs the grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
+   *
+   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function autocommit(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
@@ -204,7 +218,7 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * 
    * Temporary: the reply was lost, so the write may have been committed.
    */
-  export type SqlErrorKind = 'unlisted-database' | 'invalid-argument' | 'statement' | 'constraint' | 'denied' | 'result-too-large' | 'conflict' | 'timeout' | 'unavailable' | 'outcome-unknown';
+  export type SqlErrorKind = "unlisted-database" | "invalid-argument" | "statement" | "constraint" | "denied" | "result-too-large" | "conflict" | "timeout" | "unavailable" | "outcome-unknown";
   /**
    * Why a call failed.
    */
