@@ -493,7 +493,8 @@ settings! {
     CRON = "cron", "AEDILE_CRON", Some("EXPRESSION"), file: false, secret: false,
         "Cron schedule on the database clock; UTC unless prefixed with CRON_TZ=ZONE",
         "Five fields, such as \"30 4 * * *\": minute, hour, day of month, month, day of week. \
-         Missed runs are combined into one.";
+         One run makes up for the times that an outage has covered, unless the job takes \
+         `scheduled-time`.";
     ON_DEMAND = "on-demand", "AEDILE_ON_DEMAND", None, file: false, secret: false,
         "Run only when requested with `aedile plugin run`",
         "";

@@ -5,6 +5,7 @@
 
 mod autocommit;
 mod config;
+mod former_session;
 mod keywords;
 mod one_by_one;
 mod outcome;
@@ -92,6 +93,13 @@ fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Re
     let attempt = host.current_attempt();
     let mut marker = Marker::<Progress>::open(host, &run.id);
     let steps = step::classify(config.statements());
+    if marker
+        .unused_retry()
+        .is_some_and(|retry| retry.declared.is_some())
+        && let Some(index) = marker.progress().and_then(Progress::write_in_doubt)
+    {
+        former_session::require_ended(host, config, &run.id, index)?;
+    }
     let progress = match progress::plan(config, &steps, &marker, &attempt) {
         Plan::Continue(progress) => progress,
         Plan::Finished(progress, summary) => {

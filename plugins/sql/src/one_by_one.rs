@@ -10,7 +10,7 @@ use crate::progress::{Progress, declare_statement};
 use crate::results::Count;
 use crate::run::Run;
 use crate::step::{Role, Step};
-use crate::{completed, execute_one, outcome};
+use crate::{completed, execute_one, former_session, outcome};
 
 /// Replays the settings that `progress` includes, and runs the statements after it.
 pub(crate) fn continue_at(
@@ -25,6 +25,7 @@ pub(crate) fn continue_at(
     // While the tick connects, or waits for a connection, the mark must show that no write is running.
     marker.save(host, &progress)?;
     let dialect = outcome::probe(host, database)?;
+    former_session::identify(host, database, dialect, &run.id);
     let mut changed = 0;
     for (index, (statement, step)) in config.statements().iter().zip(steps).enumerate() {
         if index < first && step.role != Role::Setting {

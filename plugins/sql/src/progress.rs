@@ -86,6 +86,14 @@ impl Progress {
         self.done.map_or(0, |done| done.length)
     }
 
+    /// The index of the write whose outcome is unknown, if there is one.
+    pub(crate) fn write_in_doubt(&self) -> Option<usize> {
+        match self.unknown? {
+            Unknown::Statement(prefix) => prefix.length.checked_sub(1),
+            Unknown::Run | Unknown::Unmarked => None,
+        }
+    }
+
     /// While the write at `index` runs.
     pub(crate) fn during(self, config: &Config, index: usize) -> Self {
         let unknown = Some(Unknown::Statement(Prefix::through(config, index)));
@@ -124,8 +132,9 @@ impl Progress {
 /// What an operator can do about the statement with this number.
 pub(crate) fn declare_statement(number: usize) -> String {
     format!(
-        "statement {number} may have committed, so check the data, and then use `aedile runs retry` \
-         with --done to continue after it, or with --not-done to run it again"
+        "statement {number} may have committed, or still be running; once it has ended, check the \
+         data, and use `aedile runs retry` with --done to continue after it, or with --not-done to \
+         run it again"
     )
 }
 

@@ -143,8 +143,9 @@ impl Text {
                 Role::Setting
             }
             ["SELECT" | "WITH", ..] => {
-                let creates_table = self.has_any("INTO") && !self.selects_into_variable();
-                repeatable_if(only_reads() && !creates_table)
+                // A query whose rows nothing keeps is there for an effect, as of a view's function.
+                let has_effect = self.has_any("FROM INTO") && !self.selects_into_variable();
+                repeatable_if(only_reads() && !has_effect)
             }
             ["CREATE", ..] if self.temporary_table().is_some() => repeatable_if(only_reads()),
             ["INSERT", "INTO", ..] if self.fills(temporary_tables) => {
@@ -284,7 +285,7 @@ mod tests {
             "CREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS i ON t (a)",
             "REFRESH MATERIALIZED VIEW v",
             "PRAGMA wal_checkpoint(TRUNCATE)",
-            "SELECT count(*) FROM t WHERE a IN (1, 2)",
+            "SELECT pg_sleep(1)",
             "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE",
         ];
         check(Role::Repeatable, false, &statements);
@@ -311,6 +312,7 @@ mod tests {
     fn whatever_could_write_is_a_write() {
         let statements = [
             "SELECT charge()",
+            "SELECT a.charge FROM accounts a",
             "SELECT billing.count (1)",
             "SELECT \"charge\"()",
             "SELECT * INTO copy FROM t",

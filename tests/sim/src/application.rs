@@ -187,8 +187,8 @@ impl Application {
             session.busy_until = now + nanos(length);
             return Ok(Reply::Sleep(length));
         }
-        // The job `sql` connects with it.
-        if text == "SELECT 1" {
+        // The job `sql` connects with the first, and looks for a write in progress with the second.
+        if text == "SELECT 1" || text.contains("pg_stat_activity") {
             return Ok(Reply::changed(0));
         }
         if text.starts_with(INSERT) {

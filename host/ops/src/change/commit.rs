@@ -8,8 +8,8 @@ use aedile_runtime::control::{
 };
 use aedile_runtime::internal::applicable_run_limits;
 use aedile_runtime::internal::{
-    KnownFacts, Repetition, Versions, WriteOptions, last_run_time, reconfigures_effects,
-    record_cancellations, requested_grants, write_revision,
+    KnownFacts, Repetition, Versions, WriteOptions, last_begun_time, last_run_time,
+    reconfigures_effects, record_cancellations, requested_grants, write_revision,
 };
 
 use crate::change::module_use::Reservation;
@@ -77,7 +77,13 @@ impl Editor<'_> {
         if let Some(next) = &next
             && !self.is_idempotent(report, next)
         {
-            report.rests_since = last_run_time(&self.log.view().state, self.name);
+            // The unfinished run of a removed job does not go on.
+            let last_run = if live.is_some() {
+                last_run_time
+            } else {
+                last_begun_time
+            };
+            report.rests_since = last_run(&self.log.view().state, self.name);
         }
         report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();

@@ -6,8 +6,8 @@ use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
 };
 use aedile_runtime::internal::{
-    KnownFacts, Repetition, RetriedRun, force_new_run, is_plugin_name, requested_grants,
-    run_in_doubt, submit_run, waiting_runs, write_keys,
+    KnownFacts, Repetition, RetriedRun, RunStage, UnfinishedRun, force_new_run, is_plugin_name,
+    requested_grants, run_in_doubt, submit_run, waiting_runs, write_keys,
 };
 use aedile_runtime::{PluginSettings, RunLimits};
 
@@ -453,6 +453,12 @@ impl<'a> Editor<'a> {
         record.canary = 0;
         let previous = self.settings(current.previous, previous);
         let mut report = Report::draft(name, current.previous, Some(previous), record.into());
+        let state = &self.log.view().state;
+        if current.removed.is_none()
+            && UnfinishedRun::all(state, name).any(|run| run.stage >= RunStage::Begun)
+        {
+            report.notes.push(super::repeats::CUTS_RUN_SHORT.to_owned());
+        }
         if let waiting @ 1.. = waiting_runs(&self.log.view().state, name) {
             let runs = crate::format::count(waiting as u64, "requested run");
             report.notes.push(format!(

@@ -7,12 +7,22 @@ use aedile_state::State;
 /// How long `status` and `check` report a loss of commits, or a run whose outcome is unknown.
 pub(crate) const REPORTED_MS: i64 = 24 * 3_600_000;
 
-/// The warnings about runs that may have committed, and that nothing will settle by itself.
+/// The note for a removal that leaves a run unfinished.
+pub(crate) const CUTS_RUN_SHORT: &str = "warning: a run is in progress; its current tick may still \
+                                         commit, but no job does the rest";
+
+/// The warnings about runs that may have committed or have left a period out, and that nothing will settle by itself.
 pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item = String> {
     let failures = recently_unsettled(state, Doubt::MayHaveCommitted, now).map(|names| {
         format!(
             "these runs did not succeed, but may have committed; settle each with `aedile runs \
              retry ID`: {names}"
+        )
+    });
+    let omissions = recently_unsettled(state, Doubt::Omitted, now).map(|names| {
+        format!(
+            "these runs did not succeed, and no later run works on their periods; make up for each \
+             with `aedile runs retry ID`: {names}"
         )
     });
     let halted = control::names(state).into_iter().filter_map(|plugin| {
@@ -27,7 +37,7 @@ pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item 
             run.id
         ))
     });
-    failures.into_iter().chain(halted)
+    failures.into_iter().chain(omissions).chain(halted)
 }
 
 /// Lists the runs that have recently become unsettled for this reason.

@@ -1,18 +1,15 @@
 //! Drafts the changes that a file's group causes: a job joins it, or is pruned from it.
 
 use aedile_runtime::control::Action;
-use aedile_runtime::internal::{RunStage, UnfinishedRun};
 
 use super::deployed::KnownJob;
 use super::draft::{Drafter, JobStep};
 use super::report::{Fault, GROUP_KEY};
 use super::{Job, JobOutcome, Removal};
 use crate::change::older_nodes;
+use crate::change::repeats::CUTS_RUN_SHORT;
 use crate::change::version_settings::VersionSettings;
 use crate::{Difference, Edit, Editor, Error, Report};
-
-const CUTS_RUN_SHORT: &str = "warning: a run is in progress; its current tick may still commit, \
-                              but no job does the rest";
 
 impl Drafter<'_> {
     /// Drafts the removal of one of the group's jobs; `None` if it has just left the group.
@@ -25,9 +22,7 @@ impl Drafter<'_> {
         editor.describe(&mut report).await;
         self.sign(&mut report, "pruned from");
         let older_nodes = older_nodes::notes_on(self.nodes, &report);
-        let state = &self.log.view().state;
-        let mut runs = UnfinishedRun::all(state, name);
-        if self.nodes.is_ticking(name) || runs.any(|run| run.stage >= RunStage::InAttempt) {
+        if self.nodes.is_ticking(name) && !report.notes.iter().any(|note| note == CUTS_RUN_SHORT) {
             report.notes.push(CUTS_RUN_SHORT.to_owned());
         }
         Ok(Some(Removal {

@@ -6,10 +6,11 @@ use aedile_engine::Grant;
 use aedile_runtime::DatabaseAccess;
 use aedile_runtime::control::{self, ModuleRef, Record, missing_grants};
 use aedile_runtime::internal::{
-    Versions, last_begun_time, module_of, mysql_schema, requested_grants,
+    RunStage, UnfinishedRun, Versions, last_begun_time, module_of, mysql_schema, requested_grants,
+    run_in_doubt,
 };
 use aedile_state::State;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::deployed::KnownJob;
 use crate::change::repeats::advice_in_doubt;
@@ -39,11 +40,27 @@ fn likeness(name: &str, record: &Record, matters: impl Fn(&str) -> bool) -> Stri
     json!([module_of(name), config]).to_string()
 }
 
-/// A record with one spelling of its `schema` and `table`: in lower case, and without a schema that
-/// is usually the default.
+/// Statements without their layout, so that a rename survives reformatting.
+fn without_layout(statements: &Value) -> Value {
+    match statements {
+        Value::String(text) => text
+            .replace(char::is_whitespace, "")
+            .trim_end_matches(';')
+            .into(),
+        Value::Array(items) => items.iter().map(without_layout).collect(),
+        Value::Object(fields) => fields.values().map(without_layout).collect(),
+        other => other.clone(),
+    }
+}
+
+/// A record with one spelling of its `statements`, and of its `schema` and `table`: in lower case, and
+/// without a schema that is usually the default.
 fn respelled(record: &Record, databases: &DatabaseAccess) -> Record {
     let text = |key| record.config.get(key)?.as_str();
     let mut respelled = record.clone();
+    if let Some(statements) = respelled.config.get_mut("statements") {
+        *statements = without_layout(statements);
+    }
     let Some(table) = text("table") else {
         return respelled;
     };
@@ -182,8 +199,37 @@ impl<'a> Absentees<'a> {
         absentees
     }
 
-    /// Why a new job cannot be deployed, if it renames one that would go on deleting.
+    /// Why a new job cannot be deployed, if it is a rename that would do harm.
     pub(super) fn refusal(&self, name: &str, new: &Report) -> Option<String> {
+        (self.continued_deletion(name, new))
+            .or_else(|| self.abandoned_run(new.predecessor.as_ref()?))
+    }
+
+    /// The refusal if the former job is pruned with a run that only it can finish or retry. The removal
+    /// waits for a first attempt that is in progress.
+    fn abandoned_run(&self, former: &str) -> Option<String> {
+        let job = self.by_work.values().find(|job| job.name == former)?;
+        if !job.is_deployed() || self.stays(job) {
+            return None;
+        }
+        let mut unfinished = UnfinishedRun::all(self.state, former);
+        let is_abandoned =
+            |run: &UnfinishedRun| ![RunStage::Waiting, RunStage::InAttempt].contains(&run.stage);
+        let remedy = match unfinished.find(is_abandoned) {
+            Some(UnfinishedRun { id, .. }) => format!("run {id} has not ended; wait for that"),
+            None => {
+                let id = run_in_doubt(self.state, former)?.run_id;
+                format!("run {id} may have taken effect; settle it with `aedile runs retry {id}`")
+            }
+        };
+        Some(format!(
+            "this looks like a rename of {former}, whose {remedy}, or give the run up with `aedile \
+             plugin remove {former}`"
+        ))
+    }
+
+    /// The refusal if a new job renames one that would go on deleting.
+    fn continued_deletion(&self, name: &str, new: &Report) -> Option<String> {
         if !can_delete(&new.requested, &new.record) {
             return None;
         }
@@ -263,12 +309,14 @@ impl<'a> Absentees<'a> {
                 "as a new job on an interval, it runs at once{last_run}"
             ));
         }
-        risks.extend(advice_in_doubt(state, name));
         if self.stays(old) {
+            risks.extend(advice_in_doubt(state, name));
             let remedy = self.removal(old);
             risks.push(format!(
                 "both stay deployed, so the work can run twice; {remedy}"
             ));
+        } else if advice_in_doubt(state, name).is_some() {
+            risks.push("its last run may have taken effect, so check the data".to_owned());
         }
         risks
     }

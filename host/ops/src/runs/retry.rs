@@ -7,7 +7,7 @@ use aedile_log::Log;
 use aedile_log::internal::RunHistory;
 use aedile_runtime::control::{self, ModuleRef, RequestedRun};
 use aedile_runtime::internal::{
-    Declared, RECENT_ENTRIES, Repetition, RunOrigin, Tables, UnsettledRun, cancel_run,
+    Declared, Doubt, RECENT_ENTRIES, Repetition, RunOrigin, Tables, UnsettledRun, cancel_run,
     continuation, latest_number, module_of,
 };
 use aedile_state::State;
@@ -60,7 +60,9 @@ impl Retry {
             Some(id) => tables.find(state, id).await?,
             None => named.filter(|_| entries.is_empty()),
         };
-        let unsettled = unsettled.into_iter().find(|run| run.run_id == run_id);
+        let unsettled = unsettled
+            .into_iter()
+            .find(|run| run.run_id == run_id && run.doubt != Doubt::Omitted);
         let due = unsettled.as_ref().map(|run| run.began);
         let revision = latest_number(state, &plugin);
         let latest = control::revision(state, &plugin, revision).and_then(Result::ok);

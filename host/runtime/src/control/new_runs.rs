@@ -42,8 +42,9 @@ impl UnsettledRun {
     /// Why a new run is refused while this one is [in doubt](run_in_doubt).
     pub fn refusal(&self) -> String {
         format!(
-            "run {id} has failed but may have taken effect, and a new run could do the same work \
+            "run {id} of {} has failed but may have taken effect, and a new run could do the same work \
              again; settle it with `aedile runs retry {id}`, or request a new run with --force",
+            self.plugin,
             id = self.run_id
         )
     }

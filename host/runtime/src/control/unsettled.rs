@@ -1,14 +1,13 @@
-//! The runs that have ended, but of which it is unknown whether they are applied. A retry under the
-//! same id settles each, because a keyed transaction commits once, and a marked run skips what it has done.
+//! The runs that have ended, and that may be applied or must yet be. A retry under the same id
+//! settles each, because a keyed transaction commits once, and a marked run skips what it has done.
 //!
 //! The key `aedile/plugin-unsettled/NAME/RUN` holds an [`UnsettledRun`] until that run succeeds.
 
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::job_health::due::last_recorded_run;
-use super::read::is_removed_since;
-use super::{RequestedRun, latest_number};
+use super::job_health::due::{advance_last_run, last_recorded_run, last_runner};
+use super::{RequestedRun, latest, latest_number};
 use crate::model::run_id::RunIdentity;
 
 const PREFIX: &str = "aedile/plugin-unsettled/";
@@ -24,6 +23,8 @@ pub enum Doubt {
     MayHaveCommitted,
     /// It has succeeded, but the database has since lost commits, which may include its own.
     LostSuccess,
+    /// It has failed without effect, or was missed, and no later run works on its period.
+    Omitted,
 }
 
 /// A run that may or may not be applied. Times are Unix milliseconds by the database clock.
@@ -57,6 +58,10 @@ pub fn retry_advice(run_id: &str) -> String {
 
 fn key(plugin: &str, run_id: &str) -> String {
     format!("{PREFIX}{plugin}/{run_id}")
+}
+
+fn is_removed(state: &State, plugin: &str) -> bool {
+    matches!(latest(state, plugin), Some(Ok(last)) if last.record.removed)
 }
 
 fn stored(state: &State, prefix: &str) -> Vec<UnsettledRun> {
@@ -113,43 +118,37 @@ impl UnsettledRun {
         })
     }
 
-    /// Those of all plugins, oldest first.
+    /// Those of all plugins that are not removed, oldest first.
     pub fn all(state: &State) -> Vec<Self> {
-        Self::current(state, PREFIX)
-    }
-
-    fn current(state: &State, prefix: &str) -> Vec<Self> {
-        let mut runs = stored(state, prefix);
-        runs.retain(|run| !is_removed_since(state, &run.plugin, run.revision));
+        let mut runs = stored(state, PREFIX);
+        runs.retain(|run| !is_removed(state, &run.plugin));
         runs
     }
 
     /// The plugin's latest run that has failed, but may have committed.
     pub fn latest_failure(state: &State, plugin: &str) -> Option<Self> {
-        let mut runs = Self::current(state, &key(plugin, "")).into_iter();
+        let mut runs = stored(state, &key(plugin, "")).into_iter();
         runs.rfind(|run| run.doubt == Doubt::MayHaveCommitted)
     }
 
-    /// The same, unless the schedule has since moved on. A new run would repeat its work.
+    /// The same, unless the schedule has since moved on. A new run would repeat its work. Until a
+    /// renamed job has run, that of its former name counts too.
     pub fn at_risk_of_repeat(state: &State, plugin: &str) -> Option<Self> {
-        let latest = Self::latest_failure(state, plugin)?;
-        (last_recorded_run(state, plugin) <= Some(latest.since)).then_some(latest)
+        let of = |plugin| {
+            let latest = Self::latest_failure(state, plugin)?;
+            (last_recorded_run(state, plugin) <= Some(latest.since)).then_some(latest)
+        };
+        of(plugin).or_else(|| of(last_runner(state, plugin)?))
     }
 
-    /// When the plugin's last request without an input began, of those that are unsettled.
-    /// A removal does not hide it.
-    pub(crate) fn last_request_time(state: &State, plugin: &str) -> Option<i64> {
-        let runs = stored(state, &key(plugin, "")).into_iter();
-        let requested = runs.filter(|run| run.request.is_some() && run.input.is_none());
-        requested.map(|run| run.began).max()
-    }
-
-    /// The commands that store it, and drop the plugin's oldest.
+    /// The commands that store it, and drop the plugin's oldest. An interval counts from a request that
+    /// may have taken effect, as it does from a scheduled run.
     pub(crate) fn store(mut self, state: &State) -> Vec<Command> {
         let mut others = stored(state, &key(&self.plugin, ""));
         for earlier in others.extract_if(.., |other| other.run_id == self.run_id) {
             self.began = self.began.min(earlier.began);
         }
+        others.sort_by_key(|other| other.doubt != Doubt::Omitted);
         others.truncate(others.len().saturating_sub(KEPT - 1));
         let deletes = others.iter().map(|oldest| Command::DeleteKv {
             key: key(&oldest.plugin, &oldest.run_id),
@@ -158,7 +157,10 @@ impl UnsettledRun {
             key: key(&self.plugin, &self.run_id),
             value: serde_json::json!(self).to_string().into_bytes(),
         };
-        deletes.chain([put]).collect()
+        let is_whole_run = self.request.is_some() && self.input.is_none();
+        let last_run = (is_whole_run && self.doubt == Doubt::MayHaveCommitted)
+            .then(|| advance_last_run(state, &self.plugin, self.began));
+        deletes.chain([put]).chain(last_run.flatten()).collect()
     }
 }
 

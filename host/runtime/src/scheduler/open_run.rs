@@ -157,13 +157,23 @@ impl OpenRun {
         }
     }
 
-    /// The commands that record it as unsettled, if it ends now and may have committed.
-    pub(super) fn unsettle(&self, state: &State, plugin: &str, now: UnixMillis) -> Vec<Command> {
-        if !self.may_have_committed {
+    /// The commands that record it as unsettled, if it ends now and may have committed, or has a period of
+    /// its own.
+    pub(super) fn unsettle(
+        &self,
+        state: &State,
+        plugin: &str,
+        is_per_period: bool,
+        now: UnixMillis,
+    ) -> Vec<Command> {
+        let doubt = if self.may_have_committed {
+            Doubt::MayHaveCommitted
+        } else if is_per_period {
+            Doubt::Omitted
+        } else {
             return Vec::new();
-        }
-        let identity = self.identity.clone();
-        let mut run = UnsettledRun::new(state, plugin, identity, Doubt::MayHaveCommitted, now.0);
+        };
+        let mut run = UnsettledRun::new(state, plugin, self.identity.clone(), doubt, now.0);
         run.revision = self.revision;
         run.store(state)
     }

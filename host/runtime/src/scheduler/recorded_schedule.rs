@@ -142,7 +142,7 @@ impl RecordedSchedule {
         };
         let is_abandoned = (self.run.as_ref()).is_some_and(|run| !run.belongs_to(state, loaded));
         if let Some(run) = self.run.take_if(|_| is_abandoned && loaded.is_idempotent()) {
-            self.unsaved.extend(run.unsettle(state, name, now));
+            self.unsaved.extend(run.unsettle(state, name, false, now));
         }
         self.run.take_if(|run| !(run.has_begun() && is_owed(run)));
         self.catch_up = CatchUp::of(loaded, state, now);

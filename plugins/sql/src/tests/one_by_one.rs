@@ -7,6 +7,11 @@ use super::*;
 
 const PROBE: &str = "SELECT 1";
 
+/// Whether the job sends a statement of its own accord.
+fn is_own(text: &str) -> bool {
+    text == PROBE || text.contains("_LOCK(?") || text.contains("pg_stat_activity")
+}
+
 fn live_host() -> Host {
     let mut host = Host::new("sql.nightly");
     host.current_run.id = "run".to_owned();
@@ -19,7 +24,7 @@ fn attempt(host: &mut Host, config: Value) -> (Result<Report, Failure>, Vec<Stri
     let result = tick(host, config);
     let started = host.database("app").statements.drain(..);
     let texts = started.map(|statement| statement.text);
-    (result, texts.filter(|text| text != PROBE).collect())
+    (result, texts.filter(|text| !is_own(text)).collect())
 }
 
 fn autocommit(statements: &[&str]) -> Value {

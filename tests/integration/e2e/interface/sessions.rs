@@ -55,6 +55,10 @@ const RUNNING: Session = &[
     (0, "plugin rollback row-ttl.carts --yes"),
     (0, "plugin history row-ttl.carts"),
     (0, "plugin set row-ttl.visits --attempts 2 --deadline 2h"),
+    // The first and the last have a note, because they clear the deadline.
+    (0, "plugin set row-ttl.visits --every 1h"),
+    (0, "plugin set row-ttl.visits --cron @daily --deadline 2h"),
+    (0, "plugin rollback row-ttl.visits --yes"),
     (0, "apply changed.toml --prune --yes --wait"),
     (0, "backup list"),
 ];

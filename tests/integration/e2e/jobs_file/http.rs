@@ -80,9 +80,12 @@ async fn an_instances_own_origin_takes_precedence_over_the_pattern() {
         ("http.b", "shared"),
         ("http.c", "own-c"),
     ];
-    let file = jobs.map(|(name, _)| entry(name, &api, "")).concat();
+    let file = jobs
+        .map(|(name, _)| entry(name, &api, "interval = '1h'"))
+        .concat();
     project.apply(0, &file, &["--yes"]);
-    let running = pass(&project, "pass");
+    let flags = ["--until-idle", &project.site.config_flag()];
+    let running = Node::start("pass", project.dir.path(), &flags);
     for (name, token) in jobs {
         api.receive(&[name, token]).await.reply("200 OK").await;
     }

@@ -9,7 +9,7 @@ const ROUNDS: u64 = 8;
 impl Fixture {
     fn deploy_with_keys(&self, steps: &[Step]) {
         self.write("job.wasm", job_with_keys(steps).bytes);
-        let deploy = "plugin deploy job.wasm --force --grant sql.query,sql.execute,commands.put-kv";
+        let deploy = "plugin deploy job.wasm --force --on-demand --grant sql.query,sql.execute,commands.put-kv";
         self.shell.aedile(0, deploy);
     }
 }

@@ -101,22 +101,13 @@ async fn retries_settle_a_run_whose_commit_got_no_reply(kind: Kind) {
     let (proxy, url) = Proxy::of_commits(&target).await.unwrap();
     let site = Site::new(Kind::Sqlite, &database_entry(&url)).await;
     let _leader = site.leader("a").await;
-    apply(&site, 1, "on-demand = true", &[]);
+    apply(&site, 1, "on-demand = true, attempts = 1", &[]);
     // The first run creates the table of keys, and the second has only its own commit.
-    site.command(0, &["plugin", "run", "sql.job0", "--wait"]);
-    apply(&site, 1, "interval = '1h', attempts = 1", &[]);
-    let has_run = async || (history(&site).len() == 2).then_some(());
-    until("the schedule has run", BOUND, has_run).await;
-
+    let run = ["plugin", "run", "sql.job0", "--wait"];
+    site.command(0, &run);
     proxy.lose(Lose::Reply, 1);
-    site.command(0, &["plugin", "set", "sql.job0", "--every=2h"]);
-    let has_failed = async || {
-        history(&site)
-            .into_iter()
-            .find(|run| run["outcome"] == "failed")
-    };
-    let (failed, _) = until("the run has failed", BOUND, has_failed).await;
-    assert_eq!(ledger.number(ENTRIES).await, 3);
+    let failed = site.command(6, &run)["request"].take();
+    assert_eq!(ledger.number(ENTRIES).await, 2);
 
     let run_id = failed["run_id"].as_str().unwrap();
     let change = |command: &str, mode: &str| {
@@ -127,7 +118,7 @@ async fn retries_settle_a_run_whose_commit_got_no_reply(kind: Kind) {
         site.command(0, &words);
     };
     let canary = "plugin deploy sql --instance=job0 --canary=100";
-    change("plugin set sql.job0 --on-demand --yes --wait", "autocommit");
+    change("plugin set sql.job0 --yes --wait", "autocommit");
     site.command(6, &["runs", "retry", run_id, "--wait"]);
     change(canary, "repeat");
     site.command(0, &["plugin", "promote", "sql.job0", "--wait"]);
@@ -144,7 +135,7 @@ async fn retries_settle_a_run_whose_commit_got_no_reply(kind: Kind) {
         assert_eq!(retried["request"]["run_id"], run_id);
         assert_eq!(retried["request"]["state"], "succeeded");
     }
-    assert_eq!(ledger.number(ENTRIES).await, 3);
+    assert_eq!(ledger.number(ENTRIES).await, 2);
     let shown = site.command(0, &["plugin", "show", "sql.job0"]);
     assert_eq!(shown["health"]["state"], "ok");
 }

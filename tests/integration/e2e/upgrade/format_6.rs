@@ -174,12 +174,13 @@ async fn interrupted_expiries_continue_from_their_cursors() {
 #[test]
 fn a_retry_after_still_pauses_its_job() {
     let old = Fixture::with_jobs(6);
+    let history = || old.json("runs --plugin http.reindex --all")["runs"].take();
+    let known = history().as_array().unwrap().len();
     old.configured(6, &["run", "--until-idle", "--only", "http.reindex"]);
     // Without the pause, the unlisted origin would cause a `reject`.
-    assert_superset(
-        &old.json("runs --plugin http.reindex")["runs"][0],
-        &json!({"trigger": "pass", "outcome": "retry"}),
-    );
+    let history = history();
+    let first_new = history.as_array().unwrap().iter().nth_back(known);
+    assert_eq!(first_new.unwrap()["outcome"], "retry");
 }
 
 #[tokio::test(flavor = "multi_thread")]

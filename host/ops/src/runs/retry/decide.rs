@@ -124,8 +124,7 @@ pub(super) enum Decision {
 pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
     if evidence.is_removed {
         return Err(format!(
-            "{} was removed; first deploy it again with --on-demand, because a schedule would \
-             start a run under a new id",
+            "{} was removed; first deploy it again",
             evidence.plugin
         ));
     }

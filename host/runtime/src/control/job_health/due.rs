@@ -8,7 +8,6 @@ use super::facts::Facts;
 use crate::control::read::{is_removed_since, numbers};
 use crate::control::repetition::Repetition;
 use crate::control::resumable::{OpenRunSummary, open_run_key};
-use crate::control::unsettled::UnsettledRun;
 use crate::control::{Record, Schedule, latest_number, revision};
 use crate::model::timetable::next_cron_runs;
 
@@ -88,8 +87,7 @@ pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
     Some(next_cron_runs(cron, UnixMillis(after), 1).first()?.0)
 }
 
-/// When the job last ran according to the log. The start of a cron schedule does not count, but a failed
-/// request that may have taken effect does.
+/// When the job last ran according to the log. The start of a cron schedule does not count.
 pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
     let is_run = |time: &i64| {
         let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
@@ -97,10 +95,7 @@ pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
         times.find(|set| set <= time) != Some(*time)
     };
     let by_cron = recorded(state, CRON_RUNS, name).filter(is_run);
-    let by_request = UnsettledRun::last_request_time(state, name);
-    recorded(state, INTERVAL_RUNS, name)
-        .max(by_cron)
-        .max(by_request)
+    recorded(state, INTERVAL_RUNS, name).max(by_cron)
 }
 
 /// The same for a job that is being replaced, whose unfinished run counts too.
@@ -116,6 +111,22 @@ pub fn inherit_last_run(state: &State, heir: &str, former: &str) -> Option<Comma
     (last_run_time(state, heir) < Some(time)).then(|| Command::PutKv {
         key: format!("{INTERVAL_RUNS}{heir}"),
         value: format!("{time} {former}").into(),
+    })
+}
+
+/// The version that made a job's last run, or the name of the job from which it has inherited that run.
+pub(crate) fn last_runner<'a>(state: &'a State, name: &str) -> Option<&'a str> {
+    let value = std::str::from_utf8(state.kv_get(&format!("{INTERVAL_RUNS}{name}"))?).ok()?;
+    Some(value.split_once(' ')?.1)
+}
+
+/// The command that moves a job's last run forward to `time`. It keeps the recorded version, because
+/// a leader before Aedile 0.2.0 starts a run if that differs.
+pub(crate) fn advance_last_run(state: &State, name: &str, time: i64) -> Option<Command> {
+    let version = last_runner(state, name).unwrap_or("-");
+    (recorded(state, INTERVAL_RUNS, name) < Some(time)).then(|| Command::PutKv {
+        key: format!("{INTERVAL_RUNS}{name}"),
+        value: format!("{time} {version}").into(),
     })
 }
 

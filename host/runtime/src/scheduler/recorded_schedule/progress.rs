@@ -246,12 +246,13 @@ impl RecordedSchedule {
             .map_or(Due::Recheck { at: now, run: None }, Due::At)
     }
 
-    /// Records the run as unsettled together with its end, if it may have committed.
+    /// Records the run as unsettled together with its end, if an operator must see to it.
     fn note_failure(&mut self, loaded: &LoadedPlugin) {
         if let Some(run) = &self.run {
             let state = &self.guards.backend.latest().state;
             let now = self.time_at(self.boot());
-            self.unsaved.extend(run.unsettle(state, loaded.name(), now));
+            self.unsaved
+                .extend(run.unsettle(state, loaded.name(), self.is_per_period(), now));
         }
     }
 

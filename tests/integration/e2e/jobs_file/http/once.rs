@@ -1,5 +1,6 @@
 //! A POST is not sent again once it may have arrived.
 
+use aedile_tests_support::binary;
 use aedile_tests_support::port::Port;
 
 use super::*;
@@ -108,5 +109,51 @@ async fn a_scheduled_run_in_doubt_ends_even_without_a_limit_on_attempts() {
     let retry = project.site.command(0, &["runs", "retry", &run_id]);
     api.receive(&[&run_id]).await.reply("200 OK").await;
     project.outcome(0, retry["request"]["id"].as_str().unwrap());
+    api.assert_idle();
+}
+
+/// A file with one job under this name, which runs once when it is new.
+fn group_of(name: &str, api: &Api) -> String {
+    let entry = entry(JOB, api, "interval = '1h'");
+    format!("group = 'g'\n{}", entry.replacen(JOB, name, 1))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_removal_nor_a_rename_ends_a_run_or_its_doubt_unnoticed() {
+    const NEW: &str = "http.renamed";
+    let api = Api::start();
+    let project = Project::new(
+        Kind::Sqlite,
+        &format!("http-allow = ['http.*={}']", api.url()),
+    )
+    .await;
+    let apply = |code, name| project.apply(code, &group_of(name, &api), &["--yes", "--prune"]);
+    let await_outcome = async |outcome| {
+        let has_it = async || {
+            let runs = project.site.command(0, &["runs", "--plugin", JOB]);
+            (runs["runs"][0]["outcome"] == outcome).then_some(())
+        };
+        until(outcome, BOUND, has_it).await;
+    };
+    apply(0, JOB);
+    let _leader = project.site.leader("a").await;
+    api.receive(&[]).await.reply("503 Unavailable").await;
+    await_outcome("retry").await;
+    apply(2, NEW);
+
+    // A change ends the delay before the next attempt.
+    project.plugin(&["set", JOB, "--limit=memory=32MiB"]);
+    api.receive(&[]).await.reply("504 Gateway Timeout").await;
+    await_outcome("failed").await;
+    apply(2, NEW);
+
+    for name in [JOB, NEW] {
+        project.plugin(&["remove", JOB]);
+        apply(0, name);
+        binary::run_for(2, &["plugin", "run", name, &project.site.config_flag()]);
+    }
+    let request = project.plugin(&["run", NEW, "--force"]);
+    api.receive(&[]).await.reply("200 OK").await;
+    project.outcome(0, request["request"]["id"].as_str().unwrap());
     api.assert_idle();
 }

@@ -9,6 +9,7 @@ aedile_tests_support::for_each_database!(
 aedile_tests_support::for_each_server!(
     after_a_crash_an_operator_declares_the_statement_done_or_not,
     a_procedure_that_has_committed_a_part_is_not_called_again,
+    no_declaration_is_accepted_while_the_statement_runs,
 );
 
 /// It fails until [`Fixture::unblock`].
@@ -127,6 +128,40 @@ async fn after_a_crash_an_operator_declares_the_statement_done_or_not(kind: Kind
         assert_eq!(fixture.entries().await, 2);
         assert_eq!(fixture.ledger.balance().await, balance);
     }
+}
+
+async fn no_declaration_is_accepted_while_the_statement_runs(kind: Kind) {
+    let mut fixture = Fixture::new(Kind::Sqlite, kind).await;
+    // It outlives its client, as it would behind a pooler, until the test adds an account.
+    let wait = "NOT EXISTS (SELECT 1 FROM account WHERE id = 2)";
+    let create = match kind {
+        Kind::Postgres => format!(
+            "CREATE PROCEDURE post() LANGUAGE plpgsql AS $$BEGIN \
+             SET client_connection_check_interval = 0; {NOTE}; COMMIT; \
+             WHILE {wait} LOOP PERFORM pg_sleep(0.1); END LOOP; {NOTE}; COMMIT; END$$"
+        ),
+        _ => format!(
+            "CREATE PROCEDURE post() BEGIN {NOTE}; COMMIT; \
+             WHILE {wait} DO COMMIT; DO SLEEP(0.1); END WHILE; {NOTE}; COMMIT; END"
+        ),
+    };
+    fixture.ledger.0.run(&create).await.unwrap();
+    fixture.deploy("autocommit", &["\n  CALL post();\n"]);
+    let mut leader = fixture.project.site.leader("a").await;
+    let request = fixture.project.request(JOB);
+    let has_begun = async || (fixture.entries().await == 1).then_some(());
+    until("the procedure's start", BOUND, has_begun).await;
+    leader.crash();
+
+    let _next = fixture.project.site.node("b");
+    fixture.project.outcome(6, &request);
+    fixture.retry(6, &request, &["--not-done"]);
+    assert_eq!(fixture.entries().await, 1);
+    fixture.ledger.0.run(BLOCKED).await.unwrap();
+    let has_ended = async || (fixture.entries().await == 2).then_some(());
+    until("the procedure's end", BOUND, has_ended).await;
+    fixture.retry(0, &request, &["--done"]);
+    assert_eq!(fixture.entries().await, 2);
 }
 
 async fn a_procedure_that_has_committed_a_part_is_not_called_again(kind: Kind) {

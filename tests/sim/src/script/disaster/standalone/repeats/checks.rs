@@ -200,6 +200,7 @@ impl Script<'_> {
 
     /// R4: each cron time at which the job was enabled has one run, oldest first.
     fn check_periods(&mut self, job: &Job, runs: &Runs, end: i64) {
+        let warnings = self.cluster.json("status")["warnings"].to_string();
         for period in &job.enabled {
             let first = (period.start / PERIOD_MS + 1) * PERIOD_MS;
             for time in (first..period.end.min(end)).step_by(PERIOD_MS as usize) {
@@ -207,10 +208,18 @@ impl Script<'_> {
                     run.scheduled_at() == Some(time)
                         || run.effects.iter().any(|effect| effect.period == Some(time))
                 };
-                let own: Vec<_> = runs.values().filter(is_own).collect();
-                assert_eq!(own.len(), 1, "R4: the runs for {time} of {job:?}: {own:#?}");
-                let began = own[0].effects.first().map_or(time, |effect| effect.at);
-                if began > time + 2 * PERIOD_MS && own[0].entries.len() == 1 {
+                let own: Vec<_> = runs.iter().filter(|(_, run)| is_own(run)).collect();
+                let [(id, run)] = own[..] else {
+                    panic!("R4: the runs for {time} of {job:?}: {own:#?}");
+                };
+                let is_applied = job.steps().all(|step| run.count(step) > 0);
+                let is_named = warnings.contains(id) || !run.requests.is_empty();
+                assert!(
+                    is_applied || is_named,
+                    "R4: `status` hides {id}: {warnings}"
+                );
+                let began = run.effects.first().map_or(time, |effect| effect.at);
+                if began > time + 2 * PERIOD_MS && run.entries.len() == 1 {
                     self.cluster
                         .fired("R4: periods were made up after an outage");
                 }

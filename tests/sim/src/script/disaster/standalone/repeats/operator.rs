@@ -19,9 +19,9 @@ impl Script<'_> {
     /// Changes a limit, or takes that back.
     pub(super) fn change(&mut self) {
         let (index, name) = self.pick_job();
-        let wall = 61 + self.cluster.scenario.random.below(1000);
+        let cpu = 5001 + self.cluster.scenario.random.below(1000);
         self.cluster
-            .aedile(0, &format!("plugin set {name} --limit wall={wall}s"));
+            .aedile(0, &format!("plugin set {name} --limit cpu={cpu}ms"));
         if self.cluster.chance(400) {
             self.cluster.pause(secs(5));
             self.cluster

@@ -64,6 +64,8 @@ impl Script<'_> {
         if self.cluster.chance(500) {
             self.cluster.aedile(0, &format!("runs retry {name}"));
             self.trouble(&HANDOVERS);
+            // A crash can use up its only attempt.
+            self.cluster.attempt(&format!("runs retry {name} --wait"));
         }
         self.cluster.aedile(0, &format!("runs retry {name} --wait"));
         self.cluster.advance(secs(5));
