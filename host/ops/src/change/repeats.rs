@@ -11,7 +11,8 @@ pub(crate) const REPORTED_MS: i64 = 24 * 3_600_000;
 pub(crate) const CUTS_RUN_SHORT: &str = "warning: a run is in progress; its current tick may still \
                                          commit, but no job does the rest";
 
-/// The warnings about runs that may have committed or have left a period out, and that nothing will settle by itself.
+/// The warnings about runs that may have committed or have left a period out, and that nothing will
+/// settle by itself.
 pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item = String> {
     let failures = recently_unsettled(state, Doubt::MayHaveCommitted, now).map(|names| {
         format!(

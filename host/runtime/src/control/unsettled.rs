@@ -157,10 +157,11 @@ impl UnsettledRun {
             key: key(&self.plugin, &self.run_id),
             value: serde_json::json!(self).to_string().into_bytes(),
         };
-        let is_whole_run = self.request.is_some() && self.input.is_none();
-        let last_run = (is_whole_run && self.doubt == Doubt::MayHaveCommitted)
-            .then(|| advance_last_run(state, &self.plugin, self.began));
-        deletes.chain([put]).chain(last_run.flatten()).collect()
+        let mut commands: Vec<_> = deletes.chain([put]).collect();
+        if self.request.is_some() && self.input.is_none() && self.doubt == Doubt::MayHaveCommitted {
+            commands.extend(advance_last_run(state, &self.plugin, self.began));
+        }
+        commands
     }
 }
 

@@ -82,12 +82,8 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 let served = self.serve_queue(loaded).await;
                 self.runner(name).interrupt().await;
                 served?;
-                if let Some(activity) = self
-                    .served
-                    .get(name)
-                    .filter(|_| self.had_run.contains(name))
-                {
-                    self.warn_if_stopped(name, *activity);
+                if self.had_run.contains(name) {
+                    self.warn_if_stopped(name, self.earlier_activity(name));
                 }
             }
             if let left @ 1.. = waiting() {
