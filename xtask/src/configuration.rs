@@ -31,7 +31,7 @@ a command's flags, and `aedile check` shows where each value came from.
 
 ## Consent
 
-Only the command line can give `--yes`, `--force`, `--purge`, `--prune` and `--accept-loss`. If a variable such as `AEDILE_YES`
+Only the command line can give `--yes`, `--force`, `--purge`, `--prune`, `--accept-loss`, `--done` and `--not-done`. If a variable such as `AEDILE_YES`
 turns one on, a command that would have used it does nothing and exits 2. A call of the [API](http-api.md) or the
 [library](embedding.md) is consent in itself.
 

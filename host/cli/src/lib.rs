@@ -181,7 +181,7 @@ async fn run(path: &[&str], leaf: &ArgMatches, config: &Config) -> anyhow::Resul
         ["runs", "cancel"] => boxed(|| requested::cancel(config, text(leaf, "run"))).await,
         ["runs", "resume"] => boxed(|| requested::resume(config, text(leaf, "run"))).await,
         ["runs", "repeat"] => boxed(|| requested::repeat(config, text(leaf, "run"))).await,
-        ["runs", "retry"] => boxed(|| requested::retry(config, text(leaf, "run"), leaf)).await,
+        ["runs", "retry"] => boxed(|| requested::retry(config, text(leaf, "run"))).await,
         ["runs", "show"] if aedile_ops::runs::is_id(text(leaf, "run")) => {
             boxed(|| requested::show(config, text(leaf, "run"))).await
         }

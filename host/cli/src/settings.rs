@@ -31,7 +31,7 @@ impl Setting {
     /// Whether it gives consent, which only a command's own flag can. Its variable is read only to
     /// refuse it.
     pub fn is_consent(&self) -> bool {
-        [YES, FORCE, PURGE, PRUNE, ACCEPT_LOSS].contains(self)
+        [YES, FORCE, PURGE, PRUNE, ACCEPT_LOSS, DONE, NOT_DONE].contains(self)
     }
 }
 
@@ -437,6 +437,12 @@ settings! {
         "1 to 1000000. Each tick starts from the captured state.";
     YES = "yes", "AEDILE_YES", None, file: false, secret: false,
         "Go ahead; otherwise only show what would be written",
+        "";
+    DONE = "done", "AEDILE_DONE", None, file: false, secret: false,
+        "Declare that the statement or request of unknown outcome has taken effect",
+        "";
+    NOT_DONE = "not-done", "AEDILE_NOT_DONE", None, file: false, secret: false,
+        "Declare that the statement of unknown outcome has not taken effect, so that it runs again",
         "";
     INPUT = "input", "AEDILE_INPUT", Some("JSON"), file: false, secret: false,
         "Value for this run, which needs the grant run.input",

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_engine::wit::Report;
-use aedile_engine::{LimitName, TickEnd};
-use aedile_tests_support::guests::{Double, Trial};
+use aedile_engine::{Grants, LimitName, TickEnd};
+use aedile_tests_support::guests::{Double, Trial, add_instance, component, engine};
 
 use crate::ends::{done, limited, run, trapped};
 
@@ -158,7 +158,18 @@ async fn retry_after_ages() {
 
 #[tokio::test]
 async fn far_memory() {
-    limited(&run("far_memory").await, LimitName::Memory);
+    let beyond_all_addresses = "(module (memory i64 1) (start $grow)
+        (func $grow
+            (drop (memory.grow (i64.const 0xffffffffffff)))
+            (drop (memory.grow (i64.const 0x100000000)))
+            (unreachable)))";
+    let mut bytes = component("ninety_memories");
+    add_instance(&mut bytes, beyond_all_addresses);
+    let plugin = engine().load(bytes, &Grants::all()).await.unwrap();
+    limited(
+        &Trial::with(plugin).run(Double::default()).await,
+        LimitName::Memory,
+    );
 }
 
 #[tokio::test]

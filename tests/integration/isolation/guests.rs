@@ -36,7 +36,7 @@ pub(crate) const GUESTS: [(&str, Expected); 115] = [
     ("empty_module", Refused("no WIT metadata")),
     ("exceptions", Refused("exceptions")),
     ("expire_once", Ends("done", "")),
-    ("far_memory", Ends("limit", "`memory`")),
+    ("far_memory", Refused("index types")),
     ("fill_loop", Ends("limit", "`cpu`")),
     ("filled_memory", Ends("limit", "`memory`")),
     ("foreign_export", Refused("exports `run`")),

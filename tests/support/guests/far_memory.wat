@@ -1,4 +1,4 @@
-;; Takes from a memory of 64 bits more than there are addresses.
+;; Has a memory of 64 bits beside its own, which only a component can.
 (memory (export "memory") 4)
 (memory $far i64 1)
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)

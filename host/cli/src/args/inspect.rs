@@ -1,6 +1,6 @@
 //! The `usage`, `runs`, `explain` and `hold` commands.
 
-use clap::{Arg, ArgAction, Command};
+use clap::{Arg, Command};
 
 use super::control::wait_for_run;
 use super::help::only_in_long_help;
@@ -98,19 +98,10 @@ fn retry() -> Command {
                 .required(true)
                 .help("Run number from `aedile runs`, or the id of a run or requested run"),
         )
-        .arg(
-            Arg::new("done")
-                .long("done")
-                .action(ArgAction::SetTrue)
-                .help("Declare that the statement or request of unknown outcome has taken effect"),
-        )
-        .arg(
-            Arg::new("not-done")
-                .long("not-done")
-                .action(ArgAction::SetTrue)
-                .conflicts_with("done")
-                .help("Declare that it has not, so that it runs again"),
-        )
+        .args([
+            s::arg(&s::DONE),
+            s::arg(&s::NOT_DONE).conflicts_with(s::DONE.name),
+        ])
         .arg(wait_for_run())
         .after_long_help("Example:\n  aedile runs retry 1204 --wait")
 }

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, run};
 
 #[test]
-fn check_warns_of_a_doubtful_schedule_until_it_is_corrected() {
+fn a_doubtful_schedule_is_refused_and_check_warns_of_one_in_a_file() {
     let cluster = Cluster::unpack("node-a");
     let set = |cron| cluster.run(&["plugin", "set", "expiry", "--cron", cron]);
     let warnings = || {
@@ -13,9 +13,13 @@ fn check_warns_of_a_doubtful_schedule_until_it_is_corrected() {
             .filter(|item| item["what"] == "schedules" && item["state"] == "warn")
             .count()
     };
-    set("0 3 */1 * 0").exits(0).assert_prints(&["`0 3 * * 0`"]);
+    set("0 3 */1 * 0").exits(2).assert_prints(&["`0 3 * * 0`"]);
     set("@every 5m").exits(2).assert_prints(&["--every 5m"]);
+    assert_eq!(warnings(), 0);
+    let settings = cluster.path().join("aedile.toml");
+    std::fs::write(&settings, "[plugins.expiry]\nschedule.cron = '0 3 */1 * 0'").unwrap();
     assert_eq!(warnings(), 1);
+    std::fs::remove_file(settings).unwrap();
     // That is on Saturday in UTC.
     set("0 3 * * 0 Asia/Tokyo")
         .exits(0)

@@ -53,14 +53,14 @@ pub(crate) fn classify(
     if let Some(reason) = error.downcast_ref::<AbortReason>() {
         return reason.clone().into();
     }
-    let root = error.root_cause().to_string();
-    // Wasmtime has no types for these errors. `tests/integration/engine` checks their wording.
-    if root.starts_with("too much data is being copied") {
+    if let Some(Trap::HostcallFuelExhausted) = error.downcast_ref::<Trap>() {
         return TickEnd::Limit {
             which: LimitName::HostCallBytes,
             detail: "the plugin passed or returned too much data in one call".to_owned(),
         };
     }
+    let root = error.root_cause().to_string();
+    // Wasmtime has no types for these errors. `tests/integration/engine` checks their wording.
     if root.starts_with("resource limit exceeded") {
         return TickEnd::Limit {
             which: LimitName::Instances,

@@ -110,6 +110,23 @@ pub fn component(name: &str) -> Vec<u8> {
         .unwrap_or_else(|error| panic!("{name}: {error:#}"))
 }
 
+/// Adds an instance of a core module without imports to a component.
+///
+/// # Panics
+/// If either is malformed.
+pub fn add_instance(component: &mut Vec<u8>, module_text: &str) {
+    let types = wasmparser::validate(component).expect("a component");
+    let mut instance = vec![1, 0];
+    leb(&mut instance, types.as_ref().module_count() as usize);
+    instance.push(0);
+    section(
+        component,
+        1,
+        &wat::parse_str(module_text).expect("a module"),
+    );
+    section(component, 2, &instance);
+}
+
 /// Append a section to a module or component.
 pub fn section(bytes: &mut Vec<u8>, id: u8, contents: &[u8]) {
     bytes.push(id);

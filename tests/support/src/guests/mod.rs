@@ -11,7 +11,7 @@ mod memory;
 pub mod modules;
 mod trial;
 
-pub use build::{Import, component, embed, guest, guests, imports, module, section};
+pub use build::{Import, add_instance, component, embed, guest, guests, imports, module, section};
 pub use double::{Behaviour, Double};
 pub use memory::{Peak, resident};
 pub use trial::{Trial, engine, first, grants, new_engine};

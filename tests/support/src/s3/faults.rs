@@ -14,6 +14,7 @@ use s3s::service::S3Service;
 use tokio::sync::Notify;
 
 use super::half::half;
+use super::listing::reveal;
 use crate::logs::{BOUND, clock};
 
 /// Kinds of request.
@@ -447,6 +448,9 @@ async fn serve(
         .call(request.map(Body::from))
         .await
         .map_err(|_| Cut)?;
+    if kind == Kind::List && !faults.foreign().is_empty() {
+        return reveal(response).await.map_err(|_| Cut);
+    }
     if !matches!(kind, Kind::Bulk | Kind::Single) {
         return Ok(response);
     }

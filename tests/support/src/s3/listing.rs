@@ -4,6 +4,9 @@
 use std::io;
 use std::path::Path;
 
+use hyper::Response;
+use hyper::header::CONTENT_LENGTH;
+use s3s::Body;
 use s3s::dto::Object;
 
 /// Up to `most` objects below `bucket` whose keys start with `prefix` and follow
@@ -62,4 +65,32 @@ fn object(bucket: &Path, key: String) -> io::Result<Object> {
         last_modified: Some(metadata.modified()?.into()),
         ..Object::default()
     })
+}
+
+/// The symbols for the control characters start here.
+const CONTROL_PICTURES: u32 = 0x2400;
+
+/// A key with symbols for its control characters. `s3s` refuses to write those, although services do.
+pub(super) fn disguise(key: &str) -> String {
+    let symbol = |letter| match letter {
+        '\t' | '\n' | '\r' | ' '.. => Some(letter),
+        control => char::from_u32(CONTROL_PICTURES + u32::from(control)),
+    };
+    key.chars().filter_map(symbol).collect()
+}
+
+/// Undoes [`disguise`] in a whole response.
+pub(super) async fn reveal(response: Response<Body>) -> Result<Response<Body>, s3s::StdError> {
+    let (mut parts, mut body) = response.into_parts();
+    let bytes = body.store_all_limited(usize::MAX).await?;
+    let original = |letter| match u32::from(letter).checked_sub(CONTROL_PICTURES) {
+        Some(code @ ..0x20) => char::from_u32(code),
+        _ => Some(letter),
+    };
+    let text: String = str::from_utf8(&bytes)?
+        .chars()
+        .filter_map(original)
+        .collect();
+    parts.headers.remove(CONTENT_LENGTH);
+    Ok(Response::from_parts(parts, Body::from(text)))
 }

@@ -214,6 +214,9 @@ impl S3 for Objects {
         objects.sort_by(|a, b| a.key.cmp(&b.key));
         let more = objects.len() > most;
         objects.truncate(most);
+        for object in &mut objects {
+            object.key = object.key.as_deref().map(listing::disguise);
+        }
         let last = objects.last().and_then(|last| last.key.clone());
         output.is_truncated = Some(more);
         output.next_continuation_token = last.filter(|_| more);

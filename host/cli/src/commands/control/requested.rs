@@ -52,10 +52,11 @@ pub(crate) async fn repeat(config: &Config, id: &str) -> anyhow::Result<Exit> {
 }
 
 /// `aedile runs retry`.
-pub(crate) async fn retry(config: &Config, run: &str, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let flags = [("done", Declared::Done), ("not-done", Declared::NotDone)];
-    let declared = flags.into_iter().find(|(flag, _)| leaf.get_flag(flag));
-    let declared = declared.map(|(_, declared)| declared);
+pub(crate) async fn retry(config: &Config, run: &str) -> anyhow::Result<Exit> {
+    let done = config.switch(settings::DONE)?.then_some(Declared::Done);
+    let declared = done.or(config
+        .switch(settings::NOT_DONE)?
+        .then_some(Declared::NotDone));
     let target = RunTarget::Retry(run, &flags::author(config)?, declared);
     report(config, &cluster(config, None)?, target).await
 }
