@@ -10,7 +10,7 @@ fn a_doubtful_schedule_is_refused_and_check_warns_of_one_in_a_file() {
         let report = cluster.run(&["check", "--json"]).exits(0).json();
         let items = report["items"].as_array().unwrap().iter();
         items
-            .filter(|item| item["what"] == "schedules" && item["state"] == "warn")
+            .filter(|item| item["state"] == "warn" && item.to_string().contains("`0 3 * * 0`"))
             .count()
     };
     set("0 3 */1 * 0").exits(2).assert_prints(&["`0 3 * * 0`"]);
