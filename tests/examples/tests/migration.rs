@@ -20,7 +20,7 @@ async fn state_is_converted_once_and_can_be_converted_back() {
     }
     let plugin = |line: &str| pico.aedile(0, &format!("plugin {line}"));
     let pass = || {
-        pico.aedile(0, "run --until-idle");
+        pico.aedile(0, "run --until-idle --only checkpoint");
         plugin("logs checkpoint")
     };
     plugin("deploy DIR/v1.wasm --grant commands.put-kv");

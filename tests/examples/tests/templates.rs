@@ -337,10 +337,15 @@ fn the_typescript_project_locks_the_packages_that_are_tested() {
         serde_json::from_slice::<Value>(&lock).expect("JSON")["packages"].take()
     };
     let mut expected = packages("host/cli/templates/js");
-    let mut typescript = packages(".ci/lint")["node_modules/typescript"].take();
-    typescript["dev"] = true.into();
-    expected[""]["devDependencies"]["typescript"] = typescript["version"].clone();
-    expected["node_modules/typescript"] = typescript;
+    for (path, package) in packages(".ci/lint").as_object().expect("packages") {
+        // The compiler has a package for each platform.
+        if path == "node_modules/typescript" || path.starts_with("node_modules/@typescript/") {
+            expected[path] = package.clone();
+            expected[path]["dev"] = true.into();
+        }
+    }
+    expected[""]["devDependencies"]["typescript"] =
+        expected["node_modules/typescript"]["version"].clone();
     assert_eq!(packages("host/cli/templates/ts"), expected);
 }
 

@@ -5,8 +5,6 @@ declare module 'aedile:maintenance/backup@0.1.0' {
    * cannot continue the newest one. Heartbeats and expiries wait for a row that matters.
    * 
    * Since Aedile 0.1.1.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function write(snapshot: boolean): Archive;
   /**
@@ -14,8 +12,6 @@ declare module 'aedile:maintenance/backup@0.1.0' {
    * The host keeps at least an hour, and always the newest chain with a valid snapshot.
    * 
    * Since Aedile 0.1.1.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function prune(keepMs: bigint): number;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;

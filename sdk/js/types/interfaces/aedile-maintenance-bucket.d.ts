@@ -4,8 +4,6 @@ declare module 'aedile:maintenance/bucket@0.1.0' {
    * Create or replace a file atomically.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function put(key: string, contents: Uint8Array): void;
   /**
@@ -13,8 +11,6 @@ declare module 'aedile:maintenance/bucket@0.1.0' {
    * file, and none if the file does not exist.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function get(key: string, offset: bigint, length: number): Uint8Array | undefined;
   /**
@@ -22,25 +18,19 @@ declare module 'aedile:maintenance/bucket@0.1.0' {
    * empty page ends the list.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function entries(prefix: string, after: string | undefined, limit: number): Array<BucketEntry>;
-  export { _delete as delete };
   /**
    * Delete a file. Deleting a missing file succeeds.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
+  export { _delete as delete };
   function _delete(key: string): void;
   /**
    * Copy one of the plugin's files within the store, replacing `target`.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function copy(source: string, target: string): void;
   /**
@@ -49,8 +39,6 @@ declare module 'aedile:maintenance/bucket@0.1.0' {
    * Returns the size in bytes.
    * 
    * Since Aedile 0.1.1.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function compose(sources: Array<string>, target: string): bigint;
   /**
@@ -59,8 +47,6 @@ declare module 'aedile:maintenance/bucket@0.1.0' {
    * interrupted call resumes it.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function copyObject(id: ObjectId, folder: string): Copied;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

@@ -5,8 +5,6 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    * the database clock, so plugins and node clocks cannot affect what expires.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function expireReservations(): Answer;
   /**
@@ -14,8 +12,6 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    * storage delete and that delete has not succeeded in this term.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function cleanDestroyed(ids: BigUint64Array): Array<Answer>;
   /**
@@ -23,24 +19,18 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    * operator granted.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function putKv(entries: Array<Put>): Array<Answer>;
   /**
    * Store values for keys that do not exist. An existing key returns `redundant`.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function putKvIfAbsent(entries: Array<Put>): Array<Answer>;
   /**
    * Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function deleteKv(keys: Array<string>): Array<Answer>;
   /**
@@ -48,16 +38,12 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    * read. The host rejects PicoMQ's internal streams.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function trimStream(trims: Array<Trim>): Array<Answer>;
   /**
    * Destructive: delete closed streams with all of their stream objects.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function deleteStream(streams: Array<StreamAt>): Array<Answer>;
   /**
@@ -65,16 +51,12 @@ declare module 'aedile:maintenance/commands@0.1.0' {
    * the catalog, and mark them destroyed. The host rejects any other object.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function compactAway(compactions: Array<Compaction>): Array<Answer>;
   /**
    * Destructive: request the transfer of streams to other nodes.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function transferStream(transfers: Array<Transfer>): Array<Answer>;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

@@ -4,8 +4,6 @@ declare module 'aedile:maintenance/health@0.1.0' {
    * Jobs by name. Paginated as in `state`. The list may be empty in a dry run.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function jobs(after: string | undefined, limit: number): Array<JobHealth>;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
@@ -29,7 +27,7 @@ declare module 'aedile:maintenance/health@0.1.0' {
    * 
    * Its latest attempt did not succeed.
    */
-  export type Condition = "ok" | "new" | "off" | "late" | "failing";
+  export type Condition = 'ok' | 'new' | 'off' | 'late' | 'failing';
   /**
    * A period of alerting that has ended.
    */

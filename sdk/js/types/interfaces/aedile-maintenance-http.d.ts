@@ -5,16 +5,12 @@ declare module 'aedile:maintenance/http@0.1.0' {
    * run again after a failover. A dry run sends nothing and returns an empty 200 response.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function send(request: Request): Response;
   /**
    * Like `send`, with options for redirects and compressed bodies.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function exchange(request: Request, options: Options): Exchanged;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
@@ -86,7 +82,7 @@ declare module 'aedile:maintenance/http@0.1.0' {
    * Return it as the response. If the tick's next `exchange` goes to its origin, that counts
    * as following it, so the rules for redirects and secret headers still apply.
    */
-  export type Redirects = "follow" | "manual";
+  export type Redirects = 'follow' | 'manual';
   /**
    * How `exchange` handles a response.
    */

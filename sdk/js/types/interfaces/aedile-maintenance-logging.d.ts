@@ -23,5 +23,5 @@ declare module 'aedile:maintenance/logging@0.1.0' {
    * 
    * A problem that needs immediate attention.
    */
-  export type Level = "debug" | "info" | "warn" | "error";
+  export type Level = 'debug' | 'info' | 'warn' | 'error';
 }

@@ -4,16 +4,12 @@ declare module 'aedile:maintenance/maintenance@0.1.0' {
    * that configuration. The error message is shown to the operator.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {string} To return the error of the result, throw it, or an `Error` that has it as its `payload`.
    */
   export function validateConfig(config: string): void;
   /**
    * Do a bounded amount of work.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Failure} To return the error of the result, throw it, or an `Error` that has it as its `payload`.
    */
   export function tick(): Report;
   /**

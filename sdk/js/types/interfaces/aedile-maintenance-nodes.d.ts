@@ -4,8 +4,6 @@ declare module 'aedile:maintenance/nodes@0.1.0' {
    * Registered nodes by id, from the tick's view. Paginated as in `state`.
    * 
    * Since Aedile 0.1.1.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function status(after: NodeId | undefined, limit: number): Array<NodeStatus>;
   export type NodeId = import('aedile:maintenance/types@0.1.0').NodeId;

@@ -8,8 +8,6 @@ declare module 'aedile:maintenance/records@0.1.0' {
    * the plugin as not exercised.
    * 
    * Since Aedile 0.1.1.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function read(id: StreamId, offset: bigint, limit: number): RecordPage;
   /**
@@ -17,8 +15,6 @@ declare module 'aedile:maintenance/records@0.1.0' {
    * partition. An existing stream keeps its content type. Needs the same grant as `append`.
    * 
    * Since Aedile 0.1.2.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function create(name: string, contentType: string): StreamId;
   /**
@@ -27,8 +23,6 @@ declare module 'aedile:maintenance/records@0.1.0' {
    * with a prefix of the stream's name. The host refuses PicoMQ's internal streams.
    * 
    * Since Aedile 0.1.2.
-   *
-   * @throws {Error & { payload: AppendError }} The error of the result, as the `payload` of the thrown error.
    */
   export function append(id: StreamId, offset: bigint, items: Array<NewRecord>): bigint;
   export type StreamId = import('aedile:maintenance/types@0.1.0').StreamId;

@@ -13,8 +13,6 @@ declare module 'aedile:maintenance/run@0.1.0' {
    * `unavailable`, if it cannot. Needs no grant, and does not count as a command.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function current(): Info;
   /**
@@ -45,7 +43,7 @@ declare module 'aedile:maintenance/run@0.1.0' {
    * 
    * A single pass, such as `aedile run --until-idle`.
    */
-  export type Trigger = "schedule" | "request" | "pass";
+  export type Trigger = 'schedule' | 'request' | 'pass';
   /**
    * Identifies a run.
    */
@@ -78,7 +76,7 @@ declare module 'aedile:maintenance/run@0.1.0' {
    * 
    * It has not, and is to be done.
    */
-  export type Declaration = "done" | "not-done";
+  export type Declaration = 'done' | 'not-done';
   /**
    * An operator's `aedile runs retry`.
    */

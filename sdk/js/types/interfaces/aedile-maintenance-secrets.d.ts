@@ -8,8 +8,6 @@ declare module 'aedile:maintenance/secrets@0.1.0' {
    * `unavailable` if it cannot read the value.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function get(name: string): string;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;

@@ -4,8 +4,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * `sql.query`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function dialect(database: string): string;
   /**
@@ -13,8 +11,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * none. Needs the grant `sql.query`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function query(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
@@ -23,8 +19,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * Needs the grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function begin(database: string, key: string | undefined): Start;
   /**
@@ -33,8 +27,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * statement. Needs the destructive grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function execute(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
@@ -43,8 +35,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * committed. Needs the grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function commit(database: string, stored: Uint8Array): void;
   /**
@@ -52,8 +42,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * `sql.execute`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function rollback(database: string): void;
   /**
@@ -61,8 +49,6 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * tick repeats it. Needs the grant `sql.execute`.
    * 
    * Since Aedile 0.1.4.
-   *
-   * @throws {Error & { payload: SqlError }} The error of the result, as the `payload` of the thrown error.
    */
   export function autocommit(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
@@ -218,7 +204,7 @@ declare module 'aedile:maintenance/sql@0.1.0' {
    * 
    * Temporary: the reply was lost, so the write may have been committed.
    */
-  export type SqlErrorKind = "unlisted-database" | "invalid-argument" | "statement" | "constraint" | "denied" | "result-too-large" | "conflict" | "timeout" | "unavailable" | "outcome-unknown";
+  export type SqlErrorKind = 'unlisted-database' | 'invalid-argument' | 'statement' | 'constraint' | 'denied' | 'result-too-large' | 'conflict' | 'timeout' | 'unavailable' | 'outcome-unknown';
   /**
    * Why a call failed.
    */

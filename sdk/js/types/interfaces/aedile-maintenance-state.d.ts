@@ -139,7 +139,7 @@ declare module 'aedile:maintenance/state@0.1.0' {
    * 
    * One range of one stream.
    */
-  export type ObjectKind = "stream-set" | "stream";
+  export type ObjectKind = 'stream-set' | 'stream';
   /**
    * An object of the catalog.
    */

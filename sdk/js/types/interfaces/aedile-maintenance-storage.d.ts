@@ -1,29 +1,23 @@
 /// <reference path="./aedile-maintenance-types.d.ts" />
 declare module 'aedile:maintenance/storage@0.1.0' {
-  export { _delete as delete };
   /**
    * Delete destroyed objects from storage. The host decides whether each object is safe
    * to delete. Returns one outcome per id, in input order.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
+  export { _delete as delete };
   function _delete(ids: BigUint64Array): Array<DeleteOutcome>;
   /**
    * List keys under `prefix` in the store's order, starting after the key `after`.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function list(prefix: string, after: string | undefined, limit: number): Array<Stored>;
   /**
    * Get an object's metadata, or none if it is not in the store.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function head(id: ObjectId): Stored | undefined;
   /**
@@ -31,8 +25,6 @@ declare module 'aedile:maintenance/storage@0.1.0' {
    * the end of the object, and none if the object does not exist.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function read(id: ObjectId, offset: bigint, length: number): Uint8Array | undefined;
   /**
@@ -40,8 +32,6 @@ declare module 'aedile:maintenance/storage@0.1.0' {
    * the key-value map when each orphan was first seen. Deletes nothing.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function findOrphans(): Sweep;
   /**
@@ -50,8 +40,6 @@ declare module 'aedile:maintenance/storage@0.1.0' {
    * outcome per id, in input order.
    * 
    * Since Aedile 0.1.0.
-   *
-   * @throws {Error & { payload: HostError }} The error of the result, as the `payload` of the thrown error.
    */
   export function deleteOrphan(ids: BigUint64Array): Array<DeleteOutcome>;
   /**
@@ -60,8 +48,6 @@ declare module 'aedile:maintenance/storage@0.1.0' {
    * only parts whose records are all trimmed or deleted.
    * 
    * Since Aedile 0.1.1.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function reclaimParts(): ReclaimedParts;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

@@ -33,7 +33,7 @@ declare module 'aedile:maintenance/types@0.1.0' {
    * 
    * The object is a composite: delete the objects it links, then the composite.
    */
-  export type Operation = "delete" | "keep-data" | "deep-delete";
+  export type Operation = 'delete' | 'keep-data' | 'deep-delete';
   /**
    * The result of a proposed command, or of one item in it.
    */
@@ -125,7 +125,7 @@ declare module 'aedile:maintenance/types@0.1.0' {
    * 
    * The bucket does not have versioning enabled.
    */
-  export type ErrorKind = "invalid-argument" | "unavailable" | "timeout" | "denied" | "limit-exceeded" | "not-found" | "not-configured" | "unsupported" | "unlisted-origin" | "response-too-large" | "key-outside-prefix" | "versioning-off";
+  export type ErrorKind = 'invalid-argument' | 'unavailable' | 'timeout' | 'denied' | 'limit-exceeded' | 'not-found' | 'not-configured' | 'unsupported' | 'unlisted-origin' | 'response-too-large' | 'key-outside-prefix' | 'versioning-off';
   /**
    * An error with a cause that a plugin can act on.
    */

@@ -4,8 +4,6 @@ declare module 'aedile:maintenance/uploads@0.1.0' {
    * List uploads, starting at a cursor from an earlier page.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function scan(cursor: string | undefined, limit: number): UploadPage;
   /**
@@ -13,8 +11,6 @@ declare module 'aedile:maintenance/uploads@0.1.0' {
    * upload is eligible. Returns one answer per upload, in input order.
    * 
    * Since Aedile 0.1.0, commit c876ba0.
-   *
-   * @throws {Error & { payload: CallError }} The error of the result, as the `payload` of the thrown error.
    */
   export function abort(items: Array<Upload>): Array<Answer>;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;

@@ -227,7 +227,8 @@ fn convert(
 ) -> Result<http::Response<WasiBody>, CallError> {
     let mut builder = http::Response::builder().status(response.status);
     for Header { name, value } in response.headers {
-        builder = builder.header(name, value);
+        // As a string, the value would have to be ASCII.
+        builder = builder.header(name, value.into_bytes());
     }
     let body = Full::new(Bytes::from_owner(Body {
         bytes: response.body,
@@ -238,4 +239,25 @@ fn convert(
         .map_err(|error| {
             CallError::new(ErrorKind::Unavailable, format!("invalid response: {error}"))
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_header_may_have_any_text() {
+        let header = Header {
+            name: "x-file".to_owned(),
+            value: "é.csv".to_owned(),
+        };
+        let response = Response {
+            status: 200,
+            headers: vec![header],
+            body: Vec::new(),
+        };
+        let permit = Arc::new(tokio::sync::Semaphore::new(1)).try_acquire_owned();
+        let converted = convert(response, Arc::new(permit.expect("a permit"))).expect("a response");
+        assert_eq!(converted.headers()["x-file"], "é.csv".as_bytes());
+    }
 }

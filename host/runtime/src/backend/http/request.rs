@@ -169,7 +169,7 @@ fn parse_headers(given: &[Header]) -> Result<HeaderMap, CallError> {
         if is_reserved(&name) {
             return Err(invalid(format!("plugins may not set the header `{name}`")));
         }
-        let value = HeaderValue::try_from(&header.value)
+        let value = HeaderValue::from_bytes(header.value.as_bytes())
             .map_err(|_| invalid(format!("the header `{name}` contains control characters")))?;
         headers.append(name, value);
     }

@@ -91,7 +91,7 @@ impl PicomqApi {
             })?;
         let mut headers = HeaderMap::new();
         if let Some(token) = token {
-            let mut value = HeaderValue::from_str(&format!("Bearer {}", token.trim()))
+            let mut value = HeaderValue::try_from(format!("Bearer {}", token.trim()).into_bytes())
                 .map_err(|_| invalid("picomq-token", "it contains control characters"))?;
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
