@@ -71,7 +71,7 @@ async function checkRunPage() {
 
   const mark = page.locator(`${row('sql.totals')} .mark`);
   await mark.click();
-  for (const text of [/Attempts1/, /Duration\d/, /SqlStatement: 1 rejected/, /no such table/]) await has('#run', text);
+  for (const text of [/Attempts1/, /Duration\d/, /SqlStatement: .*1 rejected/, /no such table/]) await has('#run', text);
   await has('#sql pre', 'DELETE FROM `<img src=x>`');
   await shoot('run');
 
