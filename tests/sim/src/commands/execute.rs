@@ -152,6 +152,8 @@ impl Operator {
                     self.model(|model| model.waited(number, issued, report, &rollout));
                 }
             }
+            // The write has landed, and the wait for its ticks has failed.
+            Err(Error::NotStopped(_)) => {}
             // The write may have landed.
             Err(error) if matches!(error.kind(), ErrorKind::Database | ErrorKind::Internal) => {}
             _ => self.model(|model| model.reported_revision(number, None)),
