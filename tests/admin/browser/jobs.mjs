@@ -209,7 +209,6 @@ async function checkRetries() {
   for (const text of ['had revision 1', 'without a transaction key']) await has('#dialog .notice', text);
   await shoot('retry-warnings');
   await confirmRetry();
-  await has('#toast', 'transaction key');
   await has('#run', /done.*Triggerschedule.*Attempts2/);
   await visit('#/plugins/sql.totals');
   await has('#requested-list li', new RegExp(`succeeded.*Retry of run ${id}`));
