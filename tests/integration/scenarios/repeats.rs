@@ -4,7 +4,7 @@ use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, secs};
+use crate::cluster::{Cluster, plan, secs};
 
 /// The grant that gives a job effects.
 const EFFECTS: &str = "--grant commands.put-kv,http.send";
@@ -299,6 +299,66 @@ fn a_request_in_a_pass_takes_the_place_of_a_due_run() {
     cluster.leading("anna", "");
     cluster.advance(secs(30));
     assert_eq!(history(&mut cluster, "job", "trigger"), ["request"]);
+}
+
+/// A standalone cluster that backs up only on request, so that it carries on after a failover.
+fn standalone() -> Cluster {
+    let mut cluster = Cluster::stopped(plan(Base));
+    cluster.leading(
+        "anna",
+        "--standalone --http-allow http.*=http://127.0.0.1:8099",
+    );
+    cluster.aedile(0, "plugin set backup --on-demand --wait");
+    cluster.aedile(0, "plugin run backup --wait");
+    cluster
+}
+
+/// Fails over to a standby that lacks the job's second run on an interval of five minutes. Returns that
+/// run's id.
+fn lose_second_run(cluster: &mut Cluster, job: &str) -> Value {
+    cluster.advance(secs(290));
+    let standby = cluster.dump();
+    cluster.advance(secs(30));
+    let mut ids = history(cluster, job, "run_id");
+    assert_eq!(ids.len(), 2);
+    assert_ne!(ids[0], ids[1]);
+    cluster.fail_over_to(&standby);
+    cluster.advance(secs(200));
+    ids.remove(1)
+}
+
+#[test]
+fn a_lost_run_on_an_interval_is_replayed_under_its_id() {
+    let mut cluster = standalone();
+    deploy(&mut cluster, &module("1.0.0", 0), "--every 5m");
+    let lost = lose_second_run(&mut cluster, "job");
+    assert_eq!(history(&mut cluster, "job", "run_id")[1..], [lost.clone()]);
+    cluster.advance(secs(300));
+    assert_eq!(history(&mut cluster, "job", "outcome"), ["done"; 3]);
+    assert_ne!(history(&mut cluster, "job", "run_id")[2], lost);
+}
+
+#[test]
+fn a_lost_post_on_an_interval_is_not_sent_again() {
+    let mut cluster = standalone();
+    cluster.aedile(
+        0,
+        r#"plugin deploy http --instance bill --force --grant state,commands.put-kv,http.send --every 5m
+           --plugin-config {"method":"POST","url":"http://127.0.0.1:8099/bill"}"#,
+    );
+    let lost = lose_second_run(&mut cluster, "http.bill");
+    assert_eq!(
+        history(&mut cluster, "http.bill", "outcome"),
+        ["done", "missed"]
+    );
+    assert_eq!(history(&mut cluster, "http.bill", "run_id")[1], lost);
+    let health = &cluster.json(0, "plugin show http.bill")["health"];
+    assert_eq!(health["state"], "failing");
+    cluster.advance(secs(300));
+    assert_eq!(
+        history(&mut cluster, "http.bill", "outcome"),
+        ["done", "missed", "done"]
+    );
 }
 
 #[test]

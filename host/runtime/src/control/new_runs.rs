@@ -39,11 +39,12 @@ pub fn force_new_run(state: &State, plugin: &str) -> Option<Command> {
 }
 
 impl UnsettledRun {
-    /// Why a new run is refused while this one is [in doubt](run_in_doubt).
-    pub fn refusal(&self) -> String {
+    /// Why a new run is refused while this one is [in doubt](run_in_doubt). `force` is the way to
+    /// insist.
+    pub fn refusal(&self, force: &str) -> String {
         format!(
             "run {id} of {} has failed but may have taken effect, and a new run could do the same work \
-             again; settle it with `aedile runs retry {id}`, or request a new run with --force",
+             again; settle it with `aedile runs retry {id}`, or request a new run with {force}",
             self.plugin,
             id = self.run_id
         )

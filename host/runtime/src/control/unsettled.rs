@@ -6,7 +6,8 @@
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::job_health::due::{advance_last_run, last_recorded_run, last_runner};
+use super::job_health::due::{advance_last_run, last_begun_time, last_recorded_run, last_runner};
+use super::resumable::{RunOrigin, RunStage, UnfinishedRun};
 use super::{RequestedRun, latest, latest_number};
 use crate::model::run_id::RunIdentity;
 
@@ -138,7 +139,32 @@ impl UnsettledRun {
             let latest = Self::latest_failure(state, plugin)?;
             (last_recorded_run(state, plugin) <= Some(latest.since)).then_some(latest)
         };
-        of(plugin).or_else(|| of(last_runner(state, plugin)?))
+        of(plugin).or_else(|| {
+            let former = last_runner(state, plugin)?;
+            Self::left_by_removal(state, former).or_else(|| of(former))
+        })
+    }
+
+    /// The scheduled run that a removal has cut short, if it may have committed. No leader ends it
+    /// until the job returns.
+    fn left_by_removal(state: &State, plugin: &str) -> Option<Self> {
+        if !is_removed(state, plugin) {
+            return None;
+        }
+        let run = UnfinishedRun::possibly_committed(state, plugin, RunStage::InAttempt)
+            .find(|run| run.origin == RunOrigin::Schedule)?;
+        let identity = RunIdentity {
+            id: run.id,
+            scheduled_at: None,
+        };
+        let began = last_begun_time(state, plugin)?;
+        Some(Self::new(
+            state,
+            plugin,
+            identity,
+            Doubt::MayHaveCommitted,
+            began,
+        ))
     }
 
     /// The commands that store it, and drop the plugin's oldest. An interval counts from a request that

@@ -24,6 +24,12 @@ impl RunIdentity {
         }
     }
 
+    /// The run on an interval that follows the run or the deploy at `time`.
+    pub(crate) fn of_interval_after(cluster: &[u8], plugin: &str, time: UnixMillis) -> Self {
+        let run = format!("interval {plugin} {} ", time.0);
+        Self::derive(&[run.as_bytes(), cluster].concat())
+    }
+
     /// The run for the request with this key, which contains its time and a random number.
     pub(crate) fn of_request(key: &str) -> Self {
         Self::derive(format!("request {key}").as_bytes())
@@ -54,6 +60,8 @@ mod tests {
     fn a_replayed_run_has_the_same_id_in_every_release() {
         let cron = RunIdentity::of_cron_time(b"00ff", "mail.eu", UnixMillis(60_000));
         assert_eq!(cron.id, "cc3ed88a824c1035456fb71e59202390");
+        let interval = RunIdentity::of_interval_after(b"00ff", "mail.eu", UnixMillis(60_000));
+        assert_eq!(interval.id, "0c8c64215df00938f01d76bf1ed26424");
         let request = RunIdentity::of_request("aedile/plugin/mail/run/1-2");
         assert_eq!(request.id, "f06c0b876c8c2dee34b265dfce2b6c63");
     }

@@ -8,6 +8,7 @@ use aedile_engine::Control;
 use aedile_state::State;
 
 use super::drain::{MAX_TICKS, MAX_UNSEEN_TICKS, Ticker, drain};
+use super::pass_run::PassRun;
 use super::pass_schedule::{PassSchedule, Standing};
 use super::policy::{Queue, Trigger};
 use super::request_sweep::Sweep;
@@ -16,6 +17,7 @@ use super::runner::{Leader, Runner};
 use super::status::{TickStatus, Work};
 use super::{TickResult, audit, ownership};
 use crate::backend::{Backend as _, BackendError};
+use crate::control::new_runs::run_in_doubt;
 use crate::control::requested::queue::runnable_runs;
 use crate::control::rollback::is_withdrawn;
 use crate::model::lineage;
@@ -36,6 +38,8 @@ pub(crate) struct Pass<'a, C> {
     runners: BTreeMap<String, Runner>,
     /// Those of the jobs that are not idempotent.
     schedules: BTreeMap<String, PassSchedule>,
+    /// The runs that those jobs have only because they are named.
+    named_runs: BTreeMap<String, PassRun>,
     /// Those jobs, and the ones on demand, that had a request or a scheduled run. They get no other.
     had_run: BTreeSet<String>,
     /// What each plugin has reported, apart from its requested runs.
@@ -58,6 +62,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             control,
             runners: BTreeMap::new(),
             schedules: BTreeMap::new(),
+            named_runs: BTreeMap::new(),
             had_run: BTreeSet::new(),
             items: BTreeMap::new(),
             served: BTreeMap::new(),
@@ -144,12 +149,22 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             }
             let result = self.follow_schedule(loaded).await;
             self.runner(name).interrupt().await;
-            if let Some(reason) = result? {
+            if let Some(reason) = result?.or_else(|| self.refusal(name)) {
                 self.had_run.insert(name.clone());
                 self.failures.push((name.clone(), reason));
             }
         }
         Ok(())
+    }
+
+    /// Why naming a job starts no run: like a request, it could repeat one that is in doubt.
+    fn refusal(&self, plugin: &str) -> Option<String> {
+        if !self.are_named || self.had_run.contains(plugin) {
+            return None;
+        }
+        let state = &self.leader.tasks.guards.backend.latest().state;
+        let failed = run_in_doubt(state, plugin)?;
+        Some(failed.refusal(&format!("`aedile plugin run {plugin} --force`")))
     }
 
     /// Returns why a run is left for the next pass, if one is.
@@ -223,9 +238,12 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let name = loaded.name();
         self.runner(name);
         let runner = &self.runners[name];
+        let failures = self.failures.len();
+        if let Some(report) = PassRun::inherit(runner, loaded).await {
+            self.failures.push((name.to_owned(), report));
+        }
         let schedule = self.schedules.entry(name.to_owned());
         let schedule = schedule.or_insert_with(|| PassSchedule::new(runner, loaded));
-        let failures = self.failures.len();
         let standing = schedule.standing(runner, loaded, &mut self.failures).await;
         if self.failures.len() > failures {
             self.had_run.insert(name.to_owned());
@@ -354,11 +372,21 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
 
 impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
     async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
-        let ticked = self
+        let name = loaded.name();
+        let mut ticked = self
             .run_tick(loaded, RunTrigger::Pass, Trigger::Request)
             .await;
-        let items = self.items.entry(loaded.name().to_owned()).or_default();
+        let items = self.items.entry(name.to_owned()).or_default();
         items.add(ticked.items());
+        if PassRun::is_needed(loaded, &self.leader.tasks.guards.backend.latest())
+            && let (Some(identity), Some(now)) = (&ticked.run, ticked.now)
+        {
+            let run = self.named_runs.entry(name.to_owned());
+            let run = run.or_insert_with(|| PassRun::new(identity.clone(), now.0));
+            if let Some(report) = run.ticked(&self.runners[name], loaded, &ticked).await {
+                ticked.end.text = report;
+            }
+        }
         ticked
     }
 

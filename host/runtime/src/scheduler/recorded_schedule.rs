@@ -1,7 +1,8 @@
 //! Connects a plugin's timetable with the runs that leaders have recorded.
 //!
-//! This file finds the next run, and `progress` follows it to its end.
+//! This file and `interval` find the next run, and `progress` follows it to its end.
 
+mod interval;
 mod progress;
 
 use std::sync::Arc;
@@ -14,16 +15,13 @@ use super::health_report::HealthReporter;
 use super::open_run::{self, LastTick, OpenRun, later};
 use super::policy::Due;
 use super::policy::attempts::Ending;
-use super::probation::{self, ProbationVerdict};
 use super::unsaved::Unsaved;
 use super::{cron, last_run};
 use crate::backend::{Backend as _, BackendError, Live};
-use crate::control::is_healthy;
-use crate::control::job_health::due::last_run_time;
 use crate::guard::Guards;
+use crate::model::cluster_id;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::{Cron, Timetable};
-use crate::model::{cluster_id, elapsed};
 use crate::source::LoadedPlugin;
 
 /// Delay before repeating a failed read of the database clock, or a failed write.
@@ -169,64 +167,6 @@ impl RecordedSchedule {
         self.is_mid_attempt = false;
     }
 
-    /// The end of the interval since the last run, or now if there is none.
-    async fn read_interval(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
-        let Some(last) = self.interval_start(loaded) else {
-            return Some(self.boot());
-        };
-        if last_run::read(&self.guards.backend.latest().state, loaded).is_some() {
-            self.complete_probation(loaded).await;
-        }
-        let now = self.read_clock().await?;
-        Some(self.interval_end(loaded, last, now).unwrap_or(self.boot()))
-    }
-
-    /// The start of the last run that counts. For an idempotent plugin, only this version's does.
-    fn interval_start(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
-        let state = &self.guards.backend.latest().state;
-        if loaded.is_idempotent() {
-            return last_run::read(state, loaded);
-        }
-        let own = self.latest.as_ref().map(|tick| tick.started);
-        last_run_time(state, loaded.name()).max(own).map(UnixMillis)
-    }
-
-    /// The leader that recorded a run of this version may have stopped before it marked it as
-    /// healthy. But that run may have failed, at one of its limits or in all of its items.
-    async fn complete_probation(&self, loaded: &LoadedPlugin) {
-        let has_succeeded = (loaded.revision).is_none_or(|number| {
-            is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
-        });
-        if !loaded.run_limits.can_end_run() && (has_succeeded || self.health.has_no_failure().await)
-        {
-            probation::mark_healthy(&self.guards, loaded, ProbationVerdict::Idle).await;
-        }
-    }
-
-    /// When the interval ends by the database clock as it is now, if all its runs are recorded.
-    pub(super) async fn recorded_interval_end(
-        &mut self,
-        loaded: &LoadedPlugin,
-    ) -> Option<BootInstant> {
-        let is_recorded =
-            last_run::is_always_recorded(loaded.timetable.interval()?) && self.is_saved();
-        let last = self.interval_start(loaded).filter(|_| is_recorded)?;
-        let now = self.read_clock().await?;
-        self.interval_end(loaded, last, now)
-    }
-
-    fn interval_end(
-        &self,
-        loaded: &LoadedPlugin,
-        last: UnixMillis,
-        now: UnixMillis,
-    ) -> Option<BootInstant> {
-        let wait = loaded
-            .timetable
-            .wait(elapsed(last.0, now.0), &self.guards.entropy)?;
-        last_run::is_plausible(last, now).then(|| self.boot() + wait)
-    }
-
     async fn read_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
         let backend = &self.guards.backend;
         let id = cluster_id::assign(&backend.latest(), &backend.clock);
@@ -370,7 +310,7 @@ impl RecordedSchedule {
 }
 
 /// The time that schedules follow; `None` if the database is unavailable.
-async fn database_time(guards: &Guards<Live>) -> Option<UnixMillis> {
+pub(super) async fn database_time(guards: &Guards<Live>) -> Option<UnixMillis> {
     let time = guards.backend.time().await.ok()?;
     Some(without_jump(guards, time.now))
 }

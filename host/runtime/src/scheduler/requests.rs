@@ -519,7 +519,7 @@ fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<St
         && let Some(failed) = run_in_doubt(state, loaded.name())
         && failed.input == request.stored.input
     {
-        return Some(failed.refusal());
+        return Some(failed.refusal("--force"));
     }
     let version = &loaded.manifest().version;
     (request.stored.input.is_some() && !reads_input(loaded))

@@ -16,6 +16,7 @@ use super::activity::RunTracker;
 use super::canary::Mirror;
 use super::health_report::{self, HealthReporter};
 use super::open_run::Offer;
+use super::pass_run::PassRun;
 use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
@@ -235,6 +236,10 @@ impl Runner {
                 None => (identity.clone(), Vec::new()),
             };
             writes.extend(requests.pin(&identity));
+            if trigger == RunTrigger::Pass && PassRun::is_needed(loaded, &host.view) {
+                let run = PassRun::new(identity.clone(), host.now);
+                writes.extend(run.announce(&host.view.state, loaded.name()));
+            }
             tracker.tick_began(
                 &loaded.manifest().version,
                 trigger,

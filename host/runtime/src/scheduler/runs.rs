@@ -259,7 +259,7 @@ impl RunRecorder {
     }
 
     /// Writes an entry that has no live ticks.
-    async fn write_event(
+    pub(super) async fn write_event(
         &self,
         loaded: &LoadedPlugin,
         outcome: RunOutcome,

@@ -55,7 +55,7 @@ async fn a_single_pass_sends_one_request_and_fails_on_an_error_status() {
         api.receive(&expected).await.reply(status).await;
         assert_eq!(exit_code(running).await, Some(code), "{status}");
     }
-    project.request(JOB);
+    project.plugin(&["run", JOB, "--force"]);
     let running = pass(&project, "requested");
     api.receive(&expected).await.reply("200 OK").await;
     assert_eq!(api.finish(running).await, Some(0));

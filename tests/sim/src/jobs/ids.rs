@@ -64,6 +64,15 @@ pub(super) fn check(eras: &[Era], findings: &mut Findings) {
                 findings.violation(tick.began, "J4", &era.job, &message);
             }
             match readers.insert(&run.id, (key, tick)) {
+                // A run on an interval gets its scheduled time only from its first tick.
+                Some(((job, Origin::Scheduled(_)), earlier))
+                    if *job == era.job.name
+                        && matches!(era.job.schedule, Schedule::Interval(_))
+                        && earlier.began < era.period.start =>
+                {
+                    let event = "J5: a run on an interval had its old id after a restore";
+                    findings.events.push(event);
+                }
                 Some((other, _)) if other != key => {
                     let message = format!("{other:?} and {key:?} share the id {}", run.id);
                     findings.violation(tick.began, "J5", &era.job, &message);

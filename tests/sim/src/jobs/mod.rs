@@ -25,7 +25,7 @@ pub(crate) use self::trace::{Era, Journal, Revision, Wait, time_of};
 use crate::random::Random;
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 28] = [
+pub(crate) const KINDS: [&str; 29] = [
     "J1: a canary with effects and its own configuration gave way",
     "J1: a configuration without effects was rolled back",
     "J1: a failing configuration stayed",
@@ -41,6 +41,7 @@ pub(crate) const KINDS: [&str; 28] = [
     "J5: a cron time had its old id after a restore",
     "J5: a request had its old id after a restore",
     "J5: a request stood in for a scheduled run",
+    "J5: a run on an interval had its old id after a restore",
     "J5: cron times during a run caused one more",
     "J6: a crash used an attempt",
     "J6: a new leader waited for the next attempt",

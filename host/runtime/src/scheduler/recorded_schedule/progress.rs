@@ -69,8 +69,9 @@ impl RecordedSchedule {
     pub(crate) async fn begin_attempt(&mut self, loaded: &LoadedPlugin) -> bool {
         let guards = self.guards.clone();
         let (state, clock) = (&guards.backend.latest().state, &guards.backend.clock);
-        self.run
-            .get_or_insert_with(|| OpenRun::new(RunIdentity::random(clock), state, loaded));
+        if self.run.is_none() {
+            self.run = Some(OpenRun::new(self.next_identity(loaded), state, loaded));
+        }
         if !loaded.run_limits.can_end_run() || self.is_mid_attempt {
             return true;
         }
@@ -231,7 +232,11 @@ impl RecordedSchedule {
 
     /// Records that the run has failed or was missed. Returns when the next one is due.
     pub(crate) async fn give_up(&mut self, loaded: &LoadedPlugin, ending: Ending) -> Due {
-        let last = self.run.as_ref().and_then(|run| run.last_tick.clone());
+        let last = self.run.as_ref().and_then(|run| {
+            // An interval must count from something, or the same run would be due again.
+            let now = || last_tick(loaded, self.time_at(self.boot()));
+            (run.last_tick.clone()).or_else(|| run.cron_time().is_none().then(now))
+        });
         if let Some(tick) = last.clone() {
             self.note_latest(loaded, tick);
         }

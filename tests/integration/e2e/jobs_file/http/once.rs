@@ -112,6 +112,36 @@ async fn a_scheduled_run_in_doubt_ends_even_without_a_limit_on_attempts() {
     api.assert_idle();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pass_that_names_a_job_does_not_repeat_a_run_in_doubt() {
+    let api = Api::start();
+    let project = deployed(&api, "on-demand = true").await;
+    for crashes in [false, true] {
+        let mut first = pass(&project, "first");
+        let sent = api.receive(&[]).await;
+        let run_id = key_of(&sent);
+        if crashes {
+            first.crash();
+        } else {
+            sent.reply("504 Gateway Timeout").await;
+            assert_eq!(exit_code(first).await, Some(6));
+        }
+        for name in ["second", "third"] {
+            assert_eq!(exit_code(pass(&project, name)).await, Some(6));
+        }
+        binary::run_for(2, &["plugin", "run", JOB, &project.site.config_flag()]);
+        let health = &project.plugin(&["show", JOB])["health"];
+        assert_eq!(health["state"], "failing");
+        assert!(health["reason"].as_str().unwrap().contains(&run_id));
+
+        project
+            .site
+            .command(0, &["runs", "retry", &run_id, "--done"]);
+        assert_eq!(exit_code(pass(&project, "retry")).await, Some(0));
+    }
+    api.assert_idle();
+}
+
 /// A file with one job under this name, which runs once when it is new.
 fn group_of(name: &str, api: &Api) -> String {
     let entry = entry(JOB, api, "interval = '1h'");
@@ -155,5 +185,26 @@ async fn neither_a_removal_nor_a_rename_ends_a_run_or_its_doubt_unnoticed() {
     let request = project.plugin(&["run", NEW, "--force"]);
     api.receive(&[]).await.reply("200 OK").await;
     project.outcome(0, request["request"]["id"].as_str().unwrap());
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_a_removal_has_cut_short_binds_the_renamed_job() {
+    const NEW: &str = "http.renamed";
+    let api = Api::start();
+    let project = deployed(&api, "interval = '1h'").await;
+    let mut first = project.site.leader("a").await;
+    let _unanswered = api.receive(&[]).await;
+    first.crash();
+    project.plugin(&["remove", JOB]);
+    project.apply(0, &group_of(NEW, &api), &["--yes"]);
+    binary::run_for(2, &["plugin", "run", NEW, &project.site.config_flag()]);
+
+    let _leader = project.site.leader("b").await;
+    for flags in [&["--force"][..], &[]] {
+        let request = project.plugin(&[&["run", NEW], flags].concat());
+        api.receive(&[]).await.reply("200 OK").await;
+        project.outcome(0, request["request"]["id"].as_str().unwrap());
+    }
     api.assert_idle();
 }

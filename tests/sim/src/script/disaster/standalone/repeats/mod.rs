@@ -23,7 +23,7 @@ use crate::run::Outcome;
 use crate::world::Server;
 
 /// The events that a long campaign must include.
-pub(crate) const KINDS: [&str; 15] = [
+pub(crate) const KINDS: [&str; 17] = [
     "R1: a request in doubt was not sent again",
     "R1: a retry sent a request again",
     "R1: a run continued at a later statement",
@@ -37,6 +37,8 @@ pub(crate) const KINDS: [&str; 15] = [
     "R4: periods were made up after an outage",
     "R5: a new run was forced",
     "R5: a new run was refused",
+    "R5: a pass after a crashed one started no run",
+    "R5: a pass after a lost reply started no run",
     "R6: a call outlasted a clean stop",
     "R7: the jobs ran again",
 ];
@@ -189,7 +191,7 @@ impl Script<'_> {
         }
         self.stop_during_call();
         self.effects(|effects| effects.fates = TROUBLED.into());
-        let steps: [(usize, Action<Self>); 8] = [
+        let steps: [(usize, Action<Self>); 9] = [
             (3, Self::change),
             (2, Self::pause_job),
             (1, Self::remove_and_deploy),
@@ -198,6 +200,7 @@ impl Script<'_> {
             (3, Self::disturb),
             (3, Self::disturb_call),
             (2, Self::run_passes),
+            (1, Self::repeat_failed_pass),
         ];
         for _ in 0..STEPS {
             self.cluster.scenario.random.weighted(&steps)(self);

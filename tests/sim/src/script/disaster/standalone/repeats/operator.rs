@@ -1,8 +1,10 @@
 //! The operator's commands.
 
 use super::super::checks::OWN_NODES;
-use super::{Kind, Schedule, Script};
+use super::{Kind, Schedule, Script, TROUBLED};
+use crate::effects::Fate;
 use crate::jobs::secs;
+use crate::script::Process;
 
 impl Script<'_> {
     fn pick_job(&mut self) -> (usize, String) {
@@ -134,13 +136,8 @@ impl Script<'_> {
                 String::new()
             };
             let (began, known) = (self.now(), self.effects(|effects| effects.all.len()));
-            let pass = self
-                .cluster
-                .spawn(0, &format!("run --node pass --ttl 3s --until-idle {only}"));
-            while pass.code().is_none() {
-                self.cluster.advance(secs(1));
-                assert!(self.now() < began + 600_000, "a pass does not end");
-            }
+            let pass = self.start_pass(&only);
+            self.await_pass(&pass);
             let ended = self.now();
             if is_named {
                 self.jobs[index].passes.push(began..ended);
@@ -155,6 +152,63 @@ impl Script<'_> {
         }
         self.cluster.pause(secs(90));
         self.cluster.start();
+    }
+
+    /// R5: a pass that names a job crashes during a call or loses the reply, and is started again.
+    pub(super) fn repeat_failed_pass(&mut self) {
+        let (index, name) = self.pick_job();
+        if self.jobs[index].kind == Kind::IdempotentPost {
+            return;
+        }
+        self.cluster.terminate(OWN_NODES);
+        let (crashes, only) = (self.cluster.chance(500), format!("--only {name}"));
+        let fate = if crashes {
+            Fate::IsSlow
+        } else {
+            Fate::LosesReply
+        };
+        self.effects(|effects| effects.fates = vec![(1, fate)]);
+        let began = self.now();
+        let first = self.start_pass(&only);
+        let call = self.await_call();
+        if crashes && call.is_some() {
+            self.cluster.sim().crash(0);
+        } else {
+            self.await_pass(&first);
+        }
+        self.effects(|effects| effects.fates = TROUBLED.into());
+
+        let known = self.cluster.history(&name).len();
+        let second = self.start_pass(&only);
+        self.await_pass(&second);
+        let ended = self.now();
+        self.jobs[index].passes.push(began..ended);
+        if let Some(call) = call {
+            for entry in &self.cluster.history(&name)[known..] {
+                let is_new =
+                    entry.detail["trigger"] == "pass" && entry.detail["run_id"] != call.run_id;
+                assert!(!is_new, "R5: {entry:?} may repeat {call:?}");
+            }
+            self.cluster.fired(if crashes {
+                "R5: a pass after a crashed one started no run"
+            } else {
+                "R5: a pass after a lost reply started no run"
+            });
+        }
+        self.cluster.start();
+    }
+
+    fn start_pass(&mut self, flags: &str) -> Process {
+        let line = format!("run --node pass --ttl 3s --until-idle {flags}");
+        self.cluster.spawn(0, &line)
+    }
+
+    fn await_pass(&mut self, pass: &Process) {
+        let limit = self.now() + 600_000;
+        while pass.code().is_none() {
+            self.cluster.advance(secs(1));
+            assert!(self.now() < limit, "a pass does not end");
+        }
     }
 }
 

@@ -1,0 +1,136 @@
+//! Finds the next run on an interval.
+
+use aedile_clock::{BootInstant, UnixMillis};
+use aedile_state::State;
+
+use super::RecordedSchedule;
+use crate::backend::Backend as _;
+use crate::control::job_health::due::last_run_time;
+use crate::control::{is_healthy, revision};
+use crate::model::run_id::RunIdentity;
+use crate::model::{cluster_id, elapsed};
+use crate::scheduler::catch_up::CatchUp;
+use crate::scheduler::last_run;
+use crate::scheduler::open_run::{OpenRun, later};
+use crate::scheduler::policy::attempts::Ending;
+use crate::scheduler::probation::{self, ProbationVerdict};
+use crate::source::LoadedPlugin;
+
+impl RecordedSchedule {
+    /// The end of the interval since the last run, or now if there is none.
+    pub(super) async fn read_interval(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
+        if self.replay_anchor(loaded).is_some() {
+            let now = self.read_clock().await?;
+            if self.open_run_in_doubt(loaded, now) {
+                return Some(self.boot());
+            }
+        }
+        let Some(last) = self.interval_start(loaded) else {
+            return Some(self.boot());
+        };
+        if last_run::read(&self.guards.backend.latest().state, loaded).is_some() {
+            self.complete_probation(loaded).await;
+        }
+        let now = self.read_clock().await?;
+        Some(self.interval_end(loaded, last, now).unwrap_or(self.boot()))
+    }
+
+    /// Opens the next run only to give it up, if it may have happened before the metadata lost
+    /// records, and its id would not prevent a repeat. Returns whether it has.
+    fn open_run_in_doubt(&mut self, loaded: &LoadedPlugin, now: UnixMillis) -> bool {
+        let state = &self.guards.backend.latest().state;
+        self.catch_up = CatchUp::of(loaded, state, now);
+        let due = match self.interval_start(loaded).zip(loaded.timetable.interval()) {
+            Some((last, interval)) => Some(later(last, interval)),
+            None => deploy_time(state, loaded),
+        };
+        let Some(due) = due.filter(|due| self.catch_up.is_in_doubt(*due)) else {
+            return false;
+        };
+        let identity = RunIdentity {
+            scheduled_at: Some(due.0),
+            ..self.next_identity(loaded)
+        };
+        self.run = Some(OpenRun::new(identity, state, loaded));
+        self.verdict = Some(Ending::Unrecorded);
+        true
+    }
+
+    /// The identity of the next run on an interval. A run that is replayed after a restore gets its
+    /// old id, so that its key prevents a repeat.
+    pub(super) fn next_identity(&self, loaded: &LoadedPlugin) -> RunIdentity {
+        let backend = &self.guards.backend;
+        let Some(anchor) = self.replay_anchor(loaded) else {
+            return RunIdentity::random(&backend.clock);
+        };
+        let state = &backend.latest().state;
+        let cluster = cluster_id::read(state).unwrap_or_default();
+        RunIdentity::of_interval_after(cluster, loaded.name(), anchor)
+    }
+
+    /// The time of the last run, or else of the deploy. `None` if a repeat is harmless, or if a run
+    /// can end without a record, because the next one would then share its id.
+    fn replay_anchor(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+        let is_recorded = last_run::is_always_recorded(loaded.timetable.interval()?)
+            || loaded.run_limits.can_end_run();
+        if loaded.is_idempotent() || !is_recorded {
+            return None;
+        }
+        let state = &self.guards.backend.latest().state;
+        let recorded = last_run::read_any(state, loaded.name()).map(|(time, _)| time);
+        let own = self.latest.as_ref().map(|tick| UnixMillis(tick.started));
+        recorded.max(own).or_else(|| deploy_time(state, loaded))
+    }
+
+    /// The start of the last run that counts. For an idempotent plugin, only this version's does.
+    fn interval_start(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+        let state = &self.guards.backend.latest().state;
+        if loaded.is_idempotent() {
+            return last_run::read(state, loaded);
+        }
+        let own = self.latest.as_ref().map(|tick| tick.started);
+        last_run_time(state, loaded.name()).max(own).map(UnixMillis)
+    }
+
+    /// The leader that recorded a run of this version may have stopped before it marked it as
+    /// healthy. But that run may have failed, at one of its limits or in all of its items.
+    async fn complete_probation(&self, loaded: &LoadedPlugin) {
+        let has_succeeded = (loaded.revision).is_none_or(|number| {
+            is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
+        });
+        if !loaded.run_limits.can_end_run() && (has_succeeded || self.health.has_no_failure().await)
+        {
+            probation::mark_healthy(&self.guards, loaded, ProbationVerdict::Idle).await;
+        }
+    }
+
+    /// When the interval ends by the database clock as it is now, if all its runs are recorded.
+    pub(in crate::scheduler) async fn recorded_interval_end(
+        &mut self,
+        loaded: &LoadedPlugin,
+    ) -> Option<BootInstant> {
+        let is_recorded =
+            last_run::is_always_recorded(loaded.timetable.interval()?) && self.is_saved();
+        let last = self.interval_start(loaded).filter(|_| is_recorded)?;
+        let now = self.read_clock().await?;
+        self.interval_end(loaded, last, now)
+    }
+
+    pub(super) fn interval_end(
+        &self,
+        loaded: &LoadedPlugin,
+        last: UnixMillis,
+        now: UnixMillis,
+    ) -> Option<BootInstant> {
+        let wait = loaded
+            .timetable
+            .wait(elapsed(last.0, now.0), &self.guards.entropy)?;
+        last_run::is_plausible(last, now).then(|| self.boot() + wait)
+    }
+}
+
+/// `None` for a plugin from a file.
+fn deploy_time(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+    let deployed = revision(state, loaded.name(), loaded.revision?)?.ok()?;
+    Some(UnixMillis(deployed.record.at_ms))
+}
