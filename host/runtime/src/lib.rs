@@ -149,6 +149,7 @@ pub mod internal {
     pub use crate::control::held::{approved_key, awaits_approval, held_key, put_approval};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::new_runs::{force_new_run, run_in_doubt};
+    pub use crate::control::renamed_cron::inherit_cron_times;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;

@@ -3,7 +3,7 @@
 //! A job stores its run's mark before it acts. The log takes no key from a former leader, so whoever
 //! ticks next sees the mark of everything that may have happened.
 //!
-//! The marks are the values below `run-mark/`. The host reads their `run`, `phase` and `has_effect`.
+//! The marks are the values below `run-mark/`. The host reads their `run`, `phase`, `has_effect` and `at`.
 //! Deployed jobs have no grant to delete a key, so the keys are numbered, and used again.
 
 use aedile_plugin::{Failure, Host, KvEntry, OperatorRetry};
@@ -41,6 +41,9 @@ struct Mark<P> {
     serial: u64,
     phase: Phase,
     has_effect: bool,
+    /// The time of the tick that has written it. A restore can bring back an outdated mark.
+    #[serde(default)]
+    at: i64,
     /// The retry that has written it.
     retry: Option<String>,
     progress: P,
@@ -151,6 +154,7 @@ impl<P: Progress> Marker<P> {
             serial: self.serial,
             phase,
             has_effect: progress.has_effect(),
+            at: host.now(),
             retry: self.retry.as_ref().map(|retry| retry.id.clone()),
             progress: progress.clone(),
         };

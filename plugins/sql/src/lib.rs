@@ -118,7 +118,7 @@ fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Re
     marker.release(host)?;
     from_first(host, config, run).map_err(|failed| match failed {
         Failed::Statement(error) if outcome::is_rollback_incomplete(&error) => {
-            let reason = format!("{error}; {}", progress::REPAIR_RUN);
+            let reason = format!("{error}; {}", progress::declare_run(0));
             marker.give_up(host, &Progress::UNKNOWN, reason)
         }
         failed => failed.into(),

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::config::{Config, Mode, Parameter};
 use crate::step::{Role, Step};
 
-pub(crate) const REPAIR_RUN: &str = "check the data, and then use `aedile runs retry` with --done \
-    if the run's work is complete, or with --not-done to start at its first statement";
-
 const BY_HAND: &str = "finish the run's work by hand";
 
 /// The first statements of a configuration.
@@ -50,7 +47,7 @@ impl Prefix {
 enum Unknown {
     /// The last of these statements.
     Statement(Prefix),
-    /// Any part of the run, because its rollback was incomplete.
+    /// Any later part of the run, because its rollback was incomplete, or its mark is outdated.
     Run,
     /// The same, because attempts have left no mark. Every attempt judges that anew, since the table
     /// of keys can settle it.
@@ -138,6 +135,15 @@ pub(crate) fn declare_statement(number: usize) -> String {
     )
 }
 
+/// What an operator can do about a run that may have come further than the statement at index `next`.
+pub(crate) fn declare_run(next: usize) -> String {
+    format!(
+        "check the data, and then use `aedile runs retry` with --done if the run's work is complete, \
+         or with --not-done to start at statement {}",
+        next + 1
+    )
+}
+
 /// What an attempt does.
 #[derive(Debug)]
 pub(crate) enum Plan {
@@ -158,11 +164,17 @@ pub(crate) fn plan(
     let (stored, retry) = (marker.progress().copied(), marker.unused_retry());
     let declared = retry.and_then(|retry| retry.declared);
     let is_marking = config.mode == Mode::Autocommit && !attempt.is_idempotent;
+    let has_marked_writes = (is_marking || stored.is_some() && !attempt.is_idempotent)
+        && steps.iter().any(|step| step.role == Role::Write);
+    let is_outdated = has_marked_writes && retry.is_some_and(|retry| retry.is_lost);
     let earlier = match stored {
         Some(progress) if marker.is_finished() => {
             return Plan::Finished(progress, "an earlier attempt ran the statements");
         }
-        _ if is_marking && retry.is_some_and(|retry| retry.is_lost) => Progress::UNMARKED,
+        _ if is_outdated => Progress {
+            done: stored.and_then(|progress| progress.done),
+            ..Progress::UNKNOWN
+        },
         None | Some(Progress::UNMARKED) if is_marking && attempt.has_earlier_effects => {
             Progress::UNMARKED
         }
@@ -186,7 +198,8 @@ pub(crate) fn plan(
             ..earlier
         },
         (Some(Unknown::Run | Unknown::Unmarked), None) => {
-            let reason = format!("it is unknown which statements have committed; {REPAIR_RUN}");
+            let remedy = declare_run(earlier.next());
+            let reason = format!("it is unknown which statements have committed; {remedy}");
             return Plan::GiveUp(earlier, reason);
         }
         (Some(Unknown::Statement(prefix)), None) => {

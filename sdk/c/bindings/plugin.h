@@ -1174,8 +1174,8 @@ typedef struct aedile_maintenance_run_operator_retry_t {
   plugin_string_t   id;
   // The flag `--done` or `--not-done`.
   aedile_maintenance_run_option_declaration_t   declared;
-  // Whether the run had succeeded before the metadata lost commits, so that the plugin's
-  // keys may show less than it has done.
+  // Whether the metadata has since been restored or lost commits, so that the plugin's keys
+  // may show less than the run has done.
   bool   is_lost;
 } aedile_maintenance_run_operator_retry_t;
 

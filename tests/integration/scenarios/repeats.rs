@@ -1,5 +1,6 @@
 //! Only its schedule or a request starts a run of a job that is not idempotent.
 
+use aedile_log::RunRecord;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
@@ -8,6 +9,8 @@ use crate::cluster::{Cluster, plan, secs};
 
 /// The grant that gives a job effects.
 const EFFECTS: &str = "--grant commands.put-kv,http.send";
+const POST: &str = "http.bill";
+const ORIGIN: &str = "--http-allow http.*=http://127.0.0.1:8099";
 const NEVER: &str = "--cron @yearly";
 
 /// Every tick is recorded, because it reports an item. Its result has this first byte.
@@ -163,6 +166,37 @@ fn a_renamed_job_inherits_the_last_run() {
 }
 
 #[test]
+fn a_renamed_job_inherits_a_cron_time_that_is_due() {
+    for has_run in [false, true] {
+        let mut cluster = Cluster::new(Base, 4);
+        let file = cluster.module(&module("1.0.0", 0)).replace("DIR/", "");
+        daily_in(&cluster, 10);
+        let schedule = std::fs::read_to_string(cluster.path("daily.toml")).unwrap();
+        let apply = |cluster: &mut Cluster, name: &str| {
+            let entry = format!(
+                "group = 'g'\n[[job]]\nname = 'job.{name}'\nmodule = '{file}'\n\
+                 grants = ['commands.put-kv', 'http.send']\n{schedule}"
+            );
+            cluster.write("jobs.toml", entry);
+            cluster.aedile(0, "apply DIR/jobs.toml --yes --prune");
+        };
+        apply(&mut cluster, "a");
+        cluster.advance(secs(20));
+        if has_run {
+            cluster.aedile(0, "run --until-idle");
+        }
+        apply(&mut cluster, "b");
+        apply(&mut cluster, "c");
+        cluster.leading("anna", "");
+        cluster.advance(secs(30));
+        let mut runs = cluster.runs();
+        runs.retain(|run| run.plugin.starts_with("job."));
+        let jobs: Vec<_> = runs.iter().map(|run| run.plugin.as_str()).collect();
+        assert_eq!(jobs, [if has_run { "job.a" } else { "job.c" }]);
+    }
+}
+
+#[test]
 fn an_unfinished_run_goes_on_under_its_id_or_is_reported() {
     for (change, outcomes) in [
         ("--every 1h", ["retry", "done"]),
@@ -304,10 +338,7 @@ fn a_request_in_a_pass_takes_the_place_of_a_due_run() {
 /// A standalone cluster that backs up only on request, so that it carries on after a failover.
 fn standalone() -> Cluster {
     let mut cluster = Cluster::stopped(plan(Base));
-    cluster.leading(
-        "anna",
-        "--standalone --http-allow http.*=http://127.0.0.1:8099",
-    );
+    cluster.leading("anna", &format!("--standalone {ORIGIN}"));
     cluster.aedile(0, "plugin set backup --on-demand --wait");
     cluster.aedile(0, "plugin run backup --wait");
     cluster
@@ -332,33 +363,72 @@ fn a_lost_run_on_an_interval_is_replayed_under_its_id() {
     let mut cluster = standalone();
     deploy(&mut cluster, &module("1.0.0", 0), "--every 5m");
     let lost = lose_second_run(&mut cluster, "job");
-    assert_eq!(history(&mut cluster, "job", "run_id")[1..], [lost.clone()]);
+    assert_eq!(history(&mut cluster, "job", "run_id")[1], lost);
     cluster.advance(secs(300));
     assert_eq!(history(&mut cluster, "job", "outcome"), ["done"; 3]);
     assert_ne!(history(&mut cluster, "job", "run_id")[2], lost);
 }
 
+fn deploy_post(cluster: &mut Cluster, schedule: &str) {
+    let config = r#"{"method":"POST","url":"http://127.0.0.1:8099/bill"}"#;
+    cluster.aedile(
+        0,
+        &format!(
+            "plugin deploy http --instance bill --force --grant state,commands.put-kv,http.send \
+             {schedule} --plugin-config {config}"
+        ),
+    );
+}
+
 #[test]
 fn a_lost_post_on_an_interval_is_not_sent_again() {
     let mut cluster = standalone();
-    cluster.aedile(
-        0,
-        r#"plugin deploy http --instance bill --force --grant state,commands.put-kv,http.send --every 5m
-           --plugin-config {"method":"POST","url":"http://127.0.0.1:8099/bill"}"#,
-    );
-    let lost = lose_second_run(&mut cluster, "http.bill");
-    assert_eq!(
-        history(&mut cluster, "http.bill", "outcome"),
-        ["done", "missed"]
-    );
-    assert_eq!(history(&mut cluster, "http.bill", "run_id")[1], lost);
+    deploy_post(&mut cluster, "--every 5m");
+    let lost = lose_second_run(&mut cluster, POST);
+    assert_eq!(history(&mut cluster, POST, "outcome"), ["done", "missed"]);
+    assert_eq!(history(&mut cluster, POST, "run_id")[1], lost);
     let health = &cluster.json(0, "plugin show http.bill")["health"];
     assert_eq!(health["state"], "failing");
     cluster.advance(secs(300));
     assert_eq!(
-        history(&mut cluster, "http.bill", "outcome"),
+        history(&mut cluster, POST, "outcome"),
         ["done", "missed", "done"]
     );
+}
+
+#[test]
+fn a_confirmed_old_dump_sends_no_post_again() {
+    let pass = format!("run --until-idle --standalone {ORIGIN}");
+    for kind in ["interval", "cron", "request"] {
+        let mut cluster = Cluster::stopped(plan(Base));
+        cluster.aedile(0, &pass);
+        let schedule = match kind {
+            "interval" => "--every 1h".to_owned(),
+            "cron" => daily_in(&cluster, 5),
+            _ => "--on-demand".to_owned(),
+        };
+        deploy_post(&mut cluster, &schedule);
+        if kind == "request" {
+            cluster.aedile(0, "plugin run http.bill");
+        }
+        cluster.advance(secs(10));
+        let dump = cluster.dump();
+        cluster.aedile(0, &pass);
+        assert_eq!(history(&mut cluster, POST, "outcome"), ["done"], "{kind}");
+        cluster.aedile(0, "backup now");
+
+        cluster.load(&dump);
+        cluster.aedile(0, "store confirm");
+        cluster.aedile(6, &pass);
+        let is_sent = |run: &RunRecord| run.plugin == POST && run.outcome == "done";
+        assert!(!cluster.runs().iter().any(is_sent), "{kind}");
+        let health = &cluster.json(0, "plugin show http.bill")["health"];
+        assert_eq!(health["state"], "failing", "{kind}");
+        cluster.aedile(0, "plugin run http.bill");
+        cluster.aedile(0, &pass);
+        let outcomes = history(&mut cluster, POST, "outcome");
+        assert_eq!(outcomes.last().unwrap(), "done", "{kind}");
+    }
 }
 
 #[test]

@@ -116,7 +116,9 @@ impl<'a> Editor<'a> {
         let is_harmless =
             Repetition::of_live(&view.state, self.name).is_some_and(Repetition::is_harmless);
         match run_in_doubt(&view.state, self.name) {
-            Some(failed) if !is_harmless => Err(Error::Precondition(failed.refusal("--force"))),
+            Some(failed) if !is_harmless => {
+                Err(Error::Precondition(failed.refusal(self.name, "--force")))
+            }
             _ => self.submit(clock, input, None).await,
         }
     }

@@ -38,7 +38,18 @@ pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item 
             run.id
         ))
     });
-    failures.into_iter().chain(omissions).chain(halted)
+    let cut_short = control::names(state).into_iter().filter_map(move |plugin| {
+        let run = UnsettledRun::left_by_removal(state, &plugin)?;
+        let removed = control::latest(state, &plugin)?.ok()?.record.at_ms;
+        (now.saturating_sub(removed) < REPORTED_MS).then(|| {
+            format!(
+                "{plugin} was removed during run {id}, which may have committed a part; check the \
+                 data, or deploy it again and use `aedile runs retry {id}`",
+                id = run.run_id
+            )
+        })
+    });
+    (failures.into_iter().chain(omissions).chain(halted)).chain(cut_short)
 }
 
 /// Lists the runs that have recently become unsettled for this reason.

@@ -138,6 +138,29 @@ fn predecessors(
     by_work
 }
 
+/// Why `former` must not make way for its rename: it has a run that only it can finish or retry.
+/// Unfinished runs at the `harmless` stages do not count.
+pub(super) fn obstacle_to_rename(
+    state: &State,
+    former: &str,
+    harmless: &[RunStage],
+) -> Option<String> {
+    let mut unfinished = UnfinishedRun::all(state, former);
+    let remedy = match unfinished.find(|run| !harmless.contains(&run.stage)) {
+        Some(UnfinishedRun { id, .. }) => format!("run {id} has not ended; wait for that"),
+        None => {
+            // A doubt that it has inherited can be settled only under the earlier name.
+            let failed = run_in_doubt(state, former).filter(|run| run.plugin == former)?;
+            let id = failed.run_id;
+            format!("run {id} may have taken effect; settle it with `aedile runs retry {id}`")
+        }
+    };
+    Some(format!(
+        "this looks like a rename of {former}, whose {remedy}, or give the run up with `aedile plugin \
+         remove {former}`"
+    ))
+}
+
 /// The jobs that are not in a file.
 pub(super) struct Absentees<'a> {
     state: &'a State,
@@ -205,27 +228,18 @@ impl<'a> Absentees<'a> {
             .or_else(|| self.abandoned_run(new.predecessor.as_ref()?))
     }
 
-    /// The refusal if the former job is pruned with a run that only it can finish or retry. The removal
-    /// waits for a first attempt that is in progress.
+    /// The refusal if the former job is pruned too early. The command waits for a first attempt that is
+    /// in progress.
     fn abandoned_run(&self, former: &str) -> Option<String> {
         let job = self.by_work.values().find(|job| job.name == former)?;
         if !job.is_deployed() || self.stays(job) {
             return None;
         }
-        let mut unfinished = UnfinishedRun::all(self.state, former);
-        let is_abandoned =
-            |run: &UnfinishedRun| ![RunStage::Waiting, RunStage::InAttempt].contains(&run.stage);
-        let remedy = match unfinished.find(is_abandoned) {
-            Some(UnfinishedRun { id, .. }) => format!("run {id} has not ended; wait for that"),
-            None => {
-                let id = run_in_doubt(self.state, former)?.run_id;
-                format!("run {id} may have taken effect; settle it with `aedile runs retry {id}`")
-            }
-        };
-        Some(format!(
-            "this looks like a rename of {former}, whose {remedy}, or give the run up with `aedile \
-             plugin remove {former}`"
-        ))
+        obstacle_to_rename(
+            self.state,
+            former,
+            &[RunStage::Waiting, RunStage::InAttempt],
+        )
     }
 
     /// The refusal if a new job renames one that would go on deleting.

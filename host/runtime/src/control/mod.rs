@@ -47,6 +47,7 @@ pub(crate) mod prune;
 pub(crate) mod read;
 mod record;
 pub(crate) mod released;
+pub(crate) mod renamed_cron;
 pub(crate) mod repetition;
 pub(crate) mod requested;
 pub(crate) mod resumable;

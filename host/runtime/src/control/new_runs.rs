@@ -39,14 +39,18 @@ pub fn force_new_run(state: &State, plugin: &str) -> Option<Command> {
 }
 
 impl UnsettledRun {
-    /// Why a new run is refused while this one is [in doubt](run_in_doubt). `force` is the way to
-    /// insist.
-    pub fn refusal(&self, force: &str) -> String {
+    /// Why a new run of `plugin` is refused while this one is [in doubt](run_in_doubt). `force` is the
+    /// way to insist.
+    pub fn refusal(&self, plugin: &str, force: &str) -> String {
+        let (id, own) = (&self.run_id, &self.plugin);
+        let first = if own == plugin {
+            ""
+        } else {
+            "give the job its former name again, and "
+        };
         format!(
-            "run {id} of {} has failed but may have taken effect, and a new run could do the same work \
-             again; settle it with `aedile runs retry {id}`, or request a new run with {force}",
-            self.plugin,
-            id = self.run_id
+            "run {id} of {own} has failed but may have taken effect, and a new run could do the same \
+             work again; {first}settle it with `aedile runs retry {id}`, or request a new run with {force}"
         )
     }
 }

@@ -13,6 +13,9 @@ pub(crate) struct RunMark {
     phase: String,
     /// Whether the run may have taken effect.
     pub(crate) has_effect: bool,
+    /// When it was written, in Unix milliseconds by the database clock.
+    #[serde(default)]
+    pub(crate) at: i64,
 }
 
 impl RunMark {

@@ -6,7 +6,7 @@
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::job_health::due::{advance_last_run, last_begun_time, last_recorded_run, last_runner};
+use super::job_health::due::{advance_last_run, last_recorded_run, last_runner, open_run_time};
 use super::resumable::{RunOrigin, RunStage, UnfinishedRun};
 use super::{RequestedRun, latest, latest_number};
 use crate::model::run_id::RunIdentity;
@@ -147,7 +147,7 @@ impl UnsettledRun {
 
     /// The scheduled run that a removal has cut short, if it may have committed. No leader ends it
     /// until the job returns.
-    fn left_by_removal(state: &State, plugin: &str) -> Option<Self> {
+    pub fn left_by_removal(state: &State, plugin: &str) -> Option<Self> {
         if !is_removed(state, plugin) {
             return None;
         }
@@ -157,7 +157,7 @@ impl UnsettledRun {
             id: run.id,
             scheduled_at: None,
         };
-        let began = last_begun_time(state, plugin)?;
+        let began = open_run_time(state, plugin)?;
         Some(Self::new(
             state,
             plugin,

@@ -105,14 +105,12 @@ fn sends_post_or_patch(config: &Value) -> bool {
     }
 }
 
-/// The time of the latest restore or loss of commits.
-fn last_loss(state: &State, now: UnixMillis) -> Option<UnixMillis> {
-    let restores = Lineage::of(state)
-        .restores
-        .into_iter()
-        .map(|restore| restore.time);
+/// The time of the latest restore, loss of commits or confirmation of an outdated database.
+pub(super) fn last_loss(state: &State, now: UnixMillis) -> Option<UnixMillis> {
+    let lineage = Lineage::of(state);
+    let restores = lineage.restores.iter().map(|restore| restore.time);
     let losses = LossRecord::all(state).into_iter().map(|loss| loss.at_ms);
-    let times = restores.chain(losses).map(UnixMillis);
+    let times = (restores.chain(lineage.abandoned_at).chain(losses)).map(UnixMillis);
     times
         .filter(|time| last_run::is_plausible(*time, now))
         .max()

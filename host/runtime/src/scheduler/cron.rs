@@ -12,6 +12,7 @@ use aedile_state::{Command, State};
 use super::{last_run, open_run};
 use crate::backend::Backend;
 use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
+use crate::control::renamed_cron::schedule_start;
 use crate::control::{self, Action, Record};
 use crate::guard::Guards;
 use crate::model::elapsed;
@@ -117,15 +118,14 @@ fn last_ended(
     Some(under_current_rules(state, loaded.name(), cron, noted))
 }
 
-/// The loaded revision and the readable ones before it, newest first.
+/// The loaded revision and the readable ones before it, newest first. Each has the time at which its
+/// schedule starts.
 fn records(state: &State, loaded: &LoadedPlugin) -> impl Iterator<Item = Record> {
     let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
     numbers.map_while(|number| {
-        Some(
-            control::revision(state, loaded.name(), number)?
-                .ok()?
-                .record,
-        )
+        let mut revision = control::revision(state, loaded.name(), number)?.ok()?;
+        revision.record.at_ms = schedule_start(state, loaded.name(), &revision);
+        Some(revision.record)
     })
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn give_up(
     } else if awaits_approval(&guards.backend.latest().state, plugin) {
         // The plugin's error names the command that helps.
         cause
-    } else if schedule.is_per_period() {
+    } else if schedule.is_per_period() || ending == Ending::Unrecorded {
         format!("{cause}; to run it for its time, use `aedile runs retry {run_id}`")
     } else {
         format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")

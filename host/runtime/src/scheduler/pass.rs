@@ -114,7 +114,12 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             if let Queue::Empty | Queue::Delayed(_) = runner.queue(loaded, set).await {
                 break;
             }
-            if let Some(trigger) = runner.claim(loaded, set).await {
+            let claimed = runner.claim(loaded, set).await;
+            if let Some(request) = runner.failed_at_claim.take() {
+                let reason = format!("run {}: {}", request.id, request.reason.unwrap_or_default());
+                self.failures.push((name.to_owned(), reason));
+            }
+            if let Some(trigger) = claimed {
                 let ticked = self.run_tick(loaded, RunTrigger::Request, trigger).await;
                 if ticked.end.lost {
                     return Err(BackendError::LeaseLost);
@@ -164,7 +169,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         }
         let state = &self.leader.tasks.guards.backend.latest().state;
         let failed = run_in_doubt(state, plugin)?;
-        Some(failed.refusal(&format!("`aedile plugin run {plugin} --force`")))
+        Some(failed.refusal(plugin, &format!("`aedile plugin run {plugin} --force`")))
     }
 
     /// Returns why a run is left for the next pass, if one is.

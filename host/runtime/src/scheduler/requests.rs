@@ -14,6 +14,8 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::TickResult;
+use super::catch_up::CatchUp;
+use super::policy::attempts::Ending;
 use super::policy::{Queue, Trigger, request_attempts};
 use super::request_sweep::FILE_REMOVED;
 use super::status::Settlement;
@@ -23,6 +25,7 @@ use crate::control::requested::finish::{KeyWriter, decide};
 use crate::control::requested::lookup::Tables;
 use crate::control::requested::queue::{self, Claim, Pending};
 use crate::control::requested::{RequestedRun, RunState};
+use crate::control::run_mark::RunMark;
 use crate::control::{self, ControlError, SHARED_LEASE};
 use crate::guard::Guards;
 use crate::host::run::IdUse;
@@ -58,8 +61,8 @@ pub(super) struct Requests {
     not_started: u32,
     /// Whether the current attempt has had a tick that reported more work.
     is_mid_attempt: bool,
-    /// The last request that has used all its attempts, or has failed but may have committed, until
-    /// that is reported.
+    /// The last request that was refused, has used all its attempts, or has failed but may have
+    /// committed, until that is reported.
     pub(super) given_up: Option<RequestedRun>,
 }
 
@@ -241,14 +244,14 @@ impl Requests {
             return None;
         }
         // This view includes the claims, so it has every cancellation that did not see them.
-        let view = self.owner.log().view();
+        let (view, now) = (self.owner.log().view(), self.owner.clock.unix());
         let mut outcomes = Vec::new();
         self.serving
             .retain(|request| request.is_queued(&view.state));
         self.serving.retain(|request| {
             let outcome = if let Some(reason) = cancellation(request, &view.state, set) {
                 request.record(RunState::Cancelled, Some(reason))
-            } else if let Some(reason) = refusal(request, loaded, &view.state) {
+            } else if let Some(reason) = refusal(request, loaded, &view.state, now) {
                 request.record(RunState::Failed, Some(reason))
             } else {
                 return true;
@@ -256,6 +259,10 @@ impl Requests {
             outcomes.push((request.key.clone(), outcome));
             false
         });
+        let mut ended = outcomes.iter().map(|(_, outcome)| outcome);
+        if let Some(refused) = ended.rfind(|outcome| outcome.state == RunState::Failed) {
+            self.given_up = Some(refused.clone());
+        }
         self.decide(outcomes).await;
         self.serving.first().map(trigger)
     }
@@ -509,9 +516,17 @@ fn completed(request: &Pending) -> RequestedRun {
 }
 
 /// Why a tick would not do what the request asks, or could do it twice.
-fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<String> {
+fn refusal(
+    request: &Pending,
+    loaded: &LoadedPlugin,
+    state: &State,
+    now: UnixMillis,
+) -> Option<String> {
     if request.is_damaged {
         return Some("its record cannot be read, so its input is unknown".to_owned());
+    }
+    if may_have_run_unrecorded(request, loaded, state, now) {
+        return Some(Ending::Unrecorded.reason().to_owned());
     }
     // It was queued before that run had failed.
     if request.progress.run.is_none()
@@ -519,11 +534,31 @@ fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<St
         && let Some(failed) = run_in_doubt(state, loaded.name())
         && failed.input == request.stored.input
     {
-        return Some(failed.refusal("--force"));
+        return Some(failed.refusal(loaded.name(), "--force"));
     }
     let version = &loaded.manifest().version;
     (request.stored.input.is_some() && !reads_input(loaded))
         .then(|| format!("version {version} would ignore the input: it does not request run.input"))
+}
+
+/// Whether the metadata may have lost what a request has done without a key. An operator who resumes
+/// it vouches for its start, but not for the point at which a part of it ended.
+fn may_have_run_unrecorded(
+    request: &Pending,
+    loaded: &LoadedPlugin,
+    state: &State,
+    now: UnixMillis,
+) -> bool {
+    let catch_up = CatchUp::of(loaded, state, now);
+    if !catch_up.is_in_doubt(UnixMillis(request.stored.at_ms)) {
+        return false;
+    }
+    let run = request.progress.run.as_ref();
+    match run.and_then(|run| RunMark::find(state, loaded.name(), &run.id)) {
+        Some(mark) if !catch_up.may_be_lost(UnixMillis(mark.at)) => false,
+        Some(mark) if mark.has_effect => true,
+        _ => !request.progress.restored,
+    }
 }
 
 fn give_up(request: &Pending) -> RequestedRun {

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::activity::RunTracker;
 use super::canary::Mirror;
+use super::catch_up::last_loss;
 use super::health_report::{self, HealthReporter};
 use super::open_run::Offer;
 use super::pass_run::PassRun;
@@ -76,6 +77,8 @@ pub(super) struct Runner {
     requests: Requests,
     /// The wait in which the last tick has ended.
     pub(super) waiting: Option<Waiting>,
+    /// The request that the last claim has failed without a tick.
+    pub(super) failed_at_claim: Option<RequestedRun>,
     /// The run of a single pass.
     pass: Option<RunIdentity>,
 }
@@ -96,6 +99,7 @@ impl Runner {
             leader: leader.clone(),
             plugin: plugin.to_owned(),
             waiting: None,
+            failed_at_claim: None,
             pass: None,
         }
     }
@@ -114,6 +118,7 @@ impl Runner {
     ) -> Option<Trigger> {
         let is_new_run = !self.requests.is_serving();
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
+        self.failed_at_claim.clone_from(&self.requests.given_up);
         self.report_given_up(loaded, None).await;
         if is_new_run || claimed.is_none() {
             self.end_entry().await;
@@ -176,9 +181,16 @@ impl Runner {
             || served
                 .iter()
                 .any(|request| request.has_unmarked_effects(has_changed));
+        let mut retried = served.first().and_then(Pending::retried);
+        if let Some((_, run)) = &mut retried {
+            let backend = &self.leader.tasks.guards.backend;
+            let state = &backend.latest().state;
+            let mark = RunMark::find(state, &self.plugin, &run.id);
+            run.is_lost = run.may_exceed(mark.as_ref(), last_loss(state, backend.clock.unix()));
+        }
         Ok(RetryGuard {
             has_earlier_effects,
-            retried: served.first().and_then(Pending::retried),
+            retried,
             age: (self.requests.retry_age()).or(scheduled.and_then(|offer| offer.replay_age)),
             may_repeat_keys,
         })

@@ -135,6 +135,30 @@ fn a_declaration_settles_one_statement_once() {
 }
 
 #[test]
+fn an_outdated_mark_needs_a_declaration_for_the_rest_of_the_run() {
+    let config = autocommit(&["UPDATE a", "UPDATE b", "UPDATE c"]);
+    for (declared, expected) in [
+        (Declaration::Done, &[][..]),
+        (Declaration::NotDone, &["UPDATE b", "UPDATE c"]),
+    ] {
+        let mut host = after_failure(&["UPDATE a", "UPDATE b"], conflict());
+        for (id, is_lost) in [("first", true), ("second", false)] {
+            host.current_attempt.retry = Some(OperatorRetry {
+                id: id.to_owned(),
+                declared: None,
+                is_lost,
+            });
+            let (result, started) = attempt(&mut host, config.clone());
+            assert!(result.is_err() && started.is_empty(), "{started:?}");
+        }
+        retry(&mut host, "third", Some(declared));
+        let (result, started) = attempt(&mut host, config.clone());
+        assert_eq!(started, expected);
+        assert!(result.is_ok(), "{result:?}");
+    }
+}
+
+#[test]
 fn a_run_without_its_mark_needs_a_declaration() {
     for (declared, statements, succeeds) in [
         (None, 0, false),

@@ -90,8 +90,8 @@ declare module 'aedile:maintenance/run@0.1.0' {
      */
     declared?: Declaration,
     /**
-     * Whether the run had succeeded before the metadata lost commits, so that the plugin's
-     * keys may show less than it has done.
+     * Whether the metadata has since been restored or lost commits, so that the plugin's keys
+     * may show less than the run has done.
      */
     isLost: boolean,
   }

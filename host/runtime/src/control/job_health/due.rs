@@ -100,9 +100,13 @@ pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
 
 /// The same for a job that is being replaced, whose unfinished run counts too.
 pub fn last_begun_time(state: &State, name: &str) -> Option<i64> {
-    let open = state.kv_get(&open_run_key(name));
-    let begun = open.and_then(|run| OpenRunSummary::parse(run)?.identity.scheduled_at);
-    last_run_time(state, name).max(begun)
+    last_run_time(state, name).max(open_run_time(state, name))
+}
+
+/// The scheduled time of the job's unfinished run.
+pub(crate) fn open_run_time(state: &State, name: &str) -> Option<i64> {
+    let open = OpenRunSummary::parse(state.kv_get(&open_run_key(name))?)?;
+    open.identity.scheduled_at
 }
 
 /// The command that gives a job the last run of one that it replaces, unless its own is later.
@@ -135,7 +139,7 @@ pub(crate) fn last_recorded_run(state: &State, name: &str) -> Option<i64> {
     recorded(state, INTERVAL_RUNS, name).max(recorded(state, CRON_RUNS, name))
 }
 
-fn recorded(state: &State, prefix: &str, name: &str) -> Option<i64> {
+pub(crate) fn recorded(state: &State, prefix: &str, name: &str) -> Option<i64> {
     let value = std::str::from_utf8(state.kv_get(&format!("{prefix}{name}"))?).ok()?;
     value.split(' ').next()?.parse().ok()
 }

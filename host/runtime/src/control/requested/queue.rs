@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use aedile_clock::{Mutant, mutant};
+use aedile_clock::{Mutant, UnixMillis, mutant};
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::{RequestedRun, RunState};
 use crate::control::key_subject::{Topic, subject};
 use crate::control::read::read;
-use crate::control::run_mark::may_have_acted;
+use crate::control::run_mark::{RunMark, may_have_acted};
 use crate::control::unsettled::retry_advice;
 use crate::control::{Action, ChangeError, PREFIX, revision_key};
 use crate::model::run_id::RunIdentity;
@@ -98,6 +98,19 @@ impl RetriedRun {
             is_keyed: false,
             is_lost: false,
             declared: None,
+        }
+    }
+
+    /// Whether it may have done more than its `mark` shows, because the metadata lost records at `loss`.
+    /// A plain retry of a run that was missed says that it has not happened.
+    pub(crate) fn may_exceed(&self, mark: Option<&RunMark>, loss: Option<UnixMillis>) -> bool {
+        let precedes_loss = |time: i64| Some(UnixMillis(time)) <= loss;
+        match mark {
+            Some(mark) => precedes_loss(mark.at),
+            None => {
+                let due = self.scheduled_at.filter(|_| self.declared.is_some());
+                self.is_lost || self.began.or(due).is_some_and(precedes_loss)
+            }
         }
     }
 }

@@ -179,6 +179,7 @@ async fn supersede_archive(
     lineage.restored_epochs = None;
     if has_diverged {
         lineage.abandoned_chain = head.known_end(state);
+        lineage.abandoned_at = Some(log.database_now().await.map_err(RuntimeError::Log)?.0);
     }
     // Without a chain, `restore --chain` could not undo this.
     if (has_diverged || last_unissued.is_some()) && !head.chains.is_empty() {

@@ -194,11 +194,14 @@ async fn a_run_that_a_removal_has_cut_short_binds_the_renamed_job() {
     let api = Api::start();
     let project = deployed(&api, "interval = '1h'").await;
     let mut first = project.site.leader("a").await;
-    let _unanswered = api.receive(&[]).await;
+    let unanswered = api.receive(&[]).await;
     first.crash();
     project.plugin(&["remove", JOB]);
     project.apply(0, &group_of(NEW, &api), &["--yes"]);
     binary::run_for(2, &["plugin", "run", NEW, &project.site.config_flag()]);
+
+    let warnings = project.site.command(0, &["status"])["warnings"].to_string();
+    assert!(warnings.contains(&key_of(&unanswered)), "{warnings}");
 
     let _leader = project.site.leader("b").await;
     for flags in [&["--force"][..], &[]] {
@@ -206,5 +209,58 @@ async fn a_run_that_a_removal_has_cut_short_binds_the_renamed_job() {
         api.receive(&[]).await.reply("200 OK").await;
         project.outcome(0, request["request"]["id"].as_str().unwrap());
     }
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rename_waits_for_an_attempt_in_progress() {
+    let api = Api::start();
+    let origins = format!("http-allow = ['http.*={}']", api.url());
+    let project = Project::new(Kind::Sqlite, &origins).await;
+    project.apply(0, &group_of(JOB, &api), &["--yes"]);
+    let _leader = project.site.leader("a").await;
+    let sent = api.receive(&[]).await;
+    let file = project.write("jobs.toml", group_of("http.renamed", &api));
+    let rename = [
+        "apply",
+        &file,
+        "--yes",
+        "--prune",
+        &project.site.config_flag(),
+    ];
+    binary::run_for(2, &[&rename[..], &["--wait=1s"]].concat());
+
+    let mut command = binary::unconfigured("sh");
+    command.args(["-c", r#"exec "$0" "$@" >&2"#]);
+    command.arg(binary::path()).args(rename);
+    let renaming = Node::of(command, "apply", project.dir.path());
+    let is_waiting = async || renaming.log().contains("before renaming").then_some(());
+    until("the wait for the attempt", BOUND, is_waiting).await;
+    sent.reply("200 OK").await;
+    assert_eq!(exit_code(renaming).await, Some(0));
+    let runs = project.site.command(0, &["runs", "--plugin", JOB]);
+    assert_eq!(runs["runs"][0]["outcome"], "done");
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renamed_job_can_take_its_former_name_to_settle_a_run() {
+    let api = Api::start();
+    let project = deployed(&api, "interval = '1h'").await;
+    let _leader = project.site.leader("a").await;
+    let sent = api.receive(&[]).await;
+    let run_id = key_of(&sent);
+    sent.reply("504 Gateway Timeout").await;
+    let has_failed = async || {
+        let runs = project.site.command(0, &["runs", "--plugin", JOB]);
+        (runs["runs"][0]["outcome"] == "failed").then_some(())
+    };
+    until("the end of the run", BOUND, has_failed).await;
+    project.plugin(&["remove", JOB]);
+    for name in ["http.renamed", JOB] {
+        project.apply(0, &group_of(name, &api), &["--yes", "--prune"]);
+    }
+    let settle = ["runs", "retry", &run_id, "--done", "--wait=2m"];
+    project.site.command(0, &settle);
     api.assert_idle();
 }

@@ -78,6 +78,44 @@ async fn a_retry_continues_at_the_failed_statement_with_the_settings(kind: Kind)
     assert_eq!(fixture.ledger.0.integers(steps).await.unwrap(), [1, 7]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_does_not_trust_the_progress_in_an_old_dump() {
+    let mut fixture = Fixture::blocked(Kind::Sqlite).await;
+    fixture.deploy("autocommit", &[NOTE, BLOCKED, NOTE]);
+    fixture.pass(6);
+    fixture.unblock().await;
+    let site = &fixture.project.site;
+    let failed = site.command(0, &["runs", "--plugin", JOB]);
+    let run_id = failed["runs"][0]["run_id"].as_str().unwrap();
+    let retry = |code, flags: &[&str]| {
+        site.command(0, &[&["runs", "retry", run_id], flags].concat());
+        site.command(code, &["run", "--until-idle"]);
+    };
+    site.command(0, &["backup", "now"]);
+    let dump = fixture.project.dir.path().join("dump.db");
+    let mut metadata = site.metadata.raw().await.unwrap();
+    let vacuum = format!("VACUUM INTO '{}'", dump.display());
+    metadata.run(&vacuum).await.unwrap();
+    drop(metadata);
+    retry(0, &[]);
+
+    let file = site.metadata.path().unwrap();
+    for entry in std::fs::read_dir(file.parent().unwrap()).unwrap() {
+        std::fs::remove_file(entry.unwrap().path()).unwrap();
+    }
+    std::fs::copy(dump, file).unwrap();
+    site.command(0, &["store", "confirm"]);
+    fixture
+        .ledger
+        .0
+        .run("DELETE FROM account WHERE id = 2")
+        .await
+        .unwrap();
+    retry(6, &[]);
+    retry(0, &["--done"]);
+    assert_eq!(fixture.entries().await, 2);
+}
+
 async fn a_temporary_table_lasts_for_an_attempt_but_is_not_rebuilt_after_a_write(kind: Kind) {
     let mut fixture = Fixture::blocked(kind).await;
     let copy = "INSERT INTO entry (step) SELECT step FROM due";

@@ -100,6 +100,9 @@ pub(super) fn mask_secrets(plan: &mut JobsPlan) {
 /// Prints a step, unless a concurrent command has made the same change.
 pub(super) fn progress(step: Progress<'_>) {
     let (verb, job, revision) = match step {
+        Progress::AwaitsAttempt(job) => {
+            return line(&format!("waiting for the run of {job} before renaming it"));
+        }
         Progress::AwaitsRemovals => return line("waiting for the end of their ticks"),
         Progress::Removed(job) if job.outcome == JobOutcome::Written => {
             ("removed", &job.plugin, job.revision)

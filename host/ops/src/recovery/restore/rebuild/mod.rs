@@ -453,6 +453,8 @@ impl Rebuild<'_> {
         let lineage = Lineage {
             supersedes: inventory.chains.last().map(Chain::end),
             abandoned_chain: abandoned_chain.max(missing_chain),
+            // This restore is a later loss.
+            abandoned_at: None,
             restored_epochs: Some(node_epochs(self.repair.state())),
             excluded: self.evidence.excluded.clone(),
             rehearsal: self.request.rehearsal,
