@@ -26,30 +26,32 @@ pub(crate) fn unsettled_warnings(state: &State, now: i64) -> impl Iterator<Item 
              with `aedile runs retry ID`: {names}"
         )
     });
-    let halted = control::names(state).into_iter().filter_map(|plugin| {
-        let record = control::latest(state, &plugin)?.ok()?.record;
-        if record.enabled || record.removed {
-            return None;
-        }
-        let run = UnfinishedRun::possibly_committed(state, &plugin, RunStage::InAttempt).next()?;
-        Some(format!(
-            "{plugin} was disabled during run {}, which may have committed; once it is enabled, \
-             that run goes on or is listed for a retry",
-            run.id
-        ))
-    });
-    let cut_short = control::names(state).into_iter().filter_map(move |plugin| {
-        let run = UnsettledRun::left_by_removal(state, &plugin)?;
-        let removed = control::latest(state, &plugin)?.ok()?.record.at_ms;
-        (now.saturating_sub(removed) < REPORTED_MS).then(|| {
+    let names = control::names(state).into_iter();
+    let halted = names.filter_map(move |plugin| halted_run(state, &plugin, now));
+    failures.into_iter().chain(omissions).chain(halted)
+}
+
+/// The warning if a disable or a recent removal has halted a run that may have committed.
+fn halted_run(state: &State, plugin: &str, now: i64) -> Option<String> {
+    let record = control::latest(state, plugin)?.ok()?.record;
+    if record.removed {
+        let id = UnsettledRun::left_by_removal(state, plugin)?.run_id;
+        return (now.saturating_sub(record.at_ms) < REPORTED_MS).then(|| {
             format!(
-                "{plugin} was removed during run {id}, which may have committed a part; check the \
-                 data, or deploy it again and use `aedile runs retry {id}`",
-                id = run.run_id
+                "{plugin} was removed during run {id}, which may have committed; check the data, or \
+                 deploy it again and use `aedile runs retry {id}`"
             )
-        })
-    });
-    (failures.into_iter().chain(omissions).chain(halted)).chain(cut_short)
+        });
+    }
+    if record.enabled {
+        return None;
+    }
+    let run = UnfinishedRun::possibly_committed(state, plugin, RunStage::InAttempt).next()?;
+    Some(format!(
+        "{plugin} was disabled during run {}, which may have committed; once it is enabled, that run \
+         goes on or is listed for a retry",
+        run.id
+    ))
 }
 
 /// Lists the runs that have recently become unsettled for this reason.

@@ -12,6 +12,7 @@ mod export;
 mod file;
 mod grants;
 mod groups;
+mod handover;
 mod lines;
 mod modules;
 mod plan;

@@ -323,13 +323,15 @@ impl<'a> Absentees<'a> {
                 "as a new job on an interval, it runs at once{last_run}"
             ));
         }
+        // The command lets that job's attempt end, and is refused if a doubt remains.
+        let is_awaited = old.is_deployed() && new.predecessor.as_ref() == Some(name);
         if self.stays(old) {
             risks.extend(advice_in_doubt(state, name));
             let remedy = self.removal(old);
             risks.push(format!(
                 "both stay deployed, so the work can run twice; {remedy}"
             ));
-        } else if advice_in_doubt(state, name).is_some() {
+        } else if !is_awaited && advice_in_doubt(state, name).is_some() {
             risks.push("its last run may have taken effect, so check the data".to_owned());
         }
         risks

@@ -1,28 +1,23 @@
 //! Writes the changes of a plan, and waits for the nodes.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_log::{Log, LogError};
 use aedile_runtime::control::ControlError;
-use aedile_runtime::internal::{
-    KnownFacts, RunStage, UnfinishedRun, deployment_ranks, inherit_cron_times, inherit_last_run,
-    write_keys,
-};
+use aedile_runtime::internal::{KnownFacts, deployment_ranks, inherit_last_run, write_keys};
 use tokio_util::sync::CancellationToken;
 
 use super::draft::JobStep;
-use super::renames::obstacle_to_rename;
 use super::{Job, JobOutcome, JobsPlan, Removal};
-use crate::change::rollout::{CATCH_UP_TIMEOUT, Rollout, Verdict, await_stops, wait_for_all};
+use crate::change::rollout::{Rollout, Verdict, await_stops, wait_for_all};
 use crate::connection::Connection;
 use crate::standalone::admission::notices::{Effect, log_notice};
 use crate::{Author, Cluster, Editor, Error, ErrorKind, Outcome, Report};
 
 /// A leader stores a tick's result just after it has noted its success in the log.
 const RESULT_POLLS: u32 = 10;
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RESULT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The jobs whose rollout to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,13 +59,13 @@ pub enum Ending {
 }
 
 impl JobsPlan {
-    /// Lets the jobs that are renamed end their attempts. Writes the removals, awaits the end of their ticks, and then writes the jobs that change, in the
-    /// file's order but with archives first. Then it awaits the end of the disabled jobs' ticks. It notes
-    /// each outcome. `stop` ends it between two writes.
+    /// Lets the jobs that are renamed end their attempts. Writes the removals, awaits the end of their
+    /// ticks, and then writes the jobs that change, in the file's order but with archives first. Then it
+    /// awaits the end of the disabled jobs' ticks. It notes each outcome. `stop` ends it between two writes.
     ///
     /// # Errors
-    /// [`Self::check`] fails, a renamed job's run is unfinished, a job was changed concurrently, or the database or the store fails. The
-    /// changes before that one stay written.
+    /// [`Self::check`] fails, a renamed job's run is unfinished, a job was changed concurrently, or the
+    /// database or the store fails. The changes before that one stay written.
     pub async fn apply(
         &mut self,
         connection: &mut Connection<'_>,
@@ -124,69 +119,6 @@ impl JobsPlan {
             }
             error => error,
         })
-    }
-
-    /// Prepares the renames whose former jobs are about to be removed, which would interrupt their ticks.
-    async fn hand_over(
-        &self,
-        cluster: &Cluster,
-        log: &Log,
-        on_progress: &mut impl FnMut(Progress<'_>),
-    ) -> Result<(), Error> {
-        let renames = self.renames();
-        if renames.is_empty() {
-            return Ok(());
-        }
-        let deadline = cluster.clock.boot() + self.removal_timeout;
-        let mut awaited = None;
-        let view = loop {
-            let view = log.catch_up(CATCH_UP_TIMEOUT).await?;
-            let is_busy = |former: &&str| {
-                UnfinishedRun::all(&view.state, former).any(|run| run.stage == RunStage::InAttempt)
-            };
-            let busy = renames.iter().map(|&(former, _)| former).find(is_busy);
-            let Some(former) = busy.filter(|_| cluster.clock.boot() < deadline) else {
-                break view;
-            };
-            if awaited.replace(former) != Some(former) {
-                on_progress(Progress::AwaitsAttempt(former));
-            }
-            cluster.clock.sleep(POLL_INTERVAL).await;
-        };
-        let mut commands = Vec::new();
-        for (former, new) in renames {
-            if let Some(obstacle) = obstacle_to_rename(&view.state, former, &[RunStage::Waiting]) {
-                return Err(Error::Precondition(format!("{}: {obstacle}", new.plugin)));
-            }
-            commands.extend(inherit_cron_times(
-                &view.state,
-                &new.plugin,
-                &new.record,
-                former,
-            ));
-        }
-        if !commands.is_empty() {
-            write_keys(log, commands).await?;
-        }
-        Ok(())
-    }
-
-    /// Each job that is removed in favour of a new one, with that one's change.
-    fn renames(&self) -> Vec<(&str, &Report)> {
-        let removed: BTreeSet<&str> = self
-            .removals
-            .iter()
-            .map(|job| job.plugin.as_str())
-            .collect();
-        let renames = self.jobs.iter().filter_map(|job| match &job.step {
-            JobStep::Deploy(_, report) if job.outcome == JobOutcome::Valid => {
-                Some((report.predecessor.as_deref()?, &**report))
-            }
-            _ => None,
-        });
-        renames
-            .filter(|(former, _)| removed.contains(former))
-            .collect()
     }
 
     /// An earlier command's removal joins this one's if it has yet to take effect.
@@ -266,7 +198,7 @@ impl JobsPlan {
                 return;
             }
             if poll > 0 {
-                cluster.clock.sleep(POLL_INTERVAL).await;
+                cluster.clock.sleep(RESULT_POLL_INTERVAL).await;
             }
             let Ok(rows) = health.read(HealthRows::ChangedFrom(0)).await else {
                 return;
