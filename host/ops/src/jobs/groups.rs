@@ -1,6 +1,7 @@
 //! Drafts the changes that a file's group causes: a job joins it, or is pruned from it.
 
 use aedile_runtime::control::Action;
+use aedile_runtime::internal::{RunStage, UnfinishedRun};
 
 use super::deployed::KnownJob;
 use super::draft::{Drafter, JobStep};
@@ -22,7 +23,11 @@ impl Drafter<'_> {
         editor.describe(&mut report).await;
         self.sign(&mut report, "pruned from");
         let older_nodes = older_nodes::notes_on(self.nodes, &report);
-        if self.nodes.is_ticking(name) && !report.notes.iter().any(|note| note == CUTS_RUN_SHORT) {
+        // A heartbeat shows a tick only some time after its start.
+        let is_ticking = self.nodes.is_ticking(name)
+            || UnfinishedRun::all(&self.log.view().state, name)
+                .any(|run| run.stage == RunStage::InAttempt);
+        if is_ticking && !report.notes.iter().any(|note| note == CUTS_RUN_SHORT) {
             report.notes.push(CUTS_RUN_SHORT.to_owned());
         }
         Ok(Some(Removal {
