@@ -190,8 +190,13 @@ impl Script<'_> {
         );
         // A later run of an idempotent job does the same work.
         if job.kind != Kind::IdempotentPost {
+            // A crash just after a run's end can lose its `failed` entry, but not its error or its warning.
+            let mut is_named = || {
+                let warnings = self.cluster.json("status")["warnings"].to_string();
+                run.has("reject") && warnings.contains(id)
+            };
             assert!(
-                run.is_reported(),
+                run.is_reported() || is_named(),
                 "R3: {id} was dropped in silence: {run:#?}"
             );
             self.cluster.fired("R3: an unfinished run was reported");
