@@ -156,7 +156,7 @@ fn a_wait_that_is_too_short_fails_and_keeps_the_change() {
     let report = cluster.json(6, "plugin disable job --wait 1s");
     assert_eq!(report["outcome"], "written");
     cluster.crash(node.machine);
-    assert_contains(&cluster.aedile(6, "lease freeze --until 2s"), "has expired");
+    assert_contains(&cluster.aedile(2, "lease freeze --until 2s"), "has expired");
 }
 
 #[test]

@@ -183,7 +183,7 @@ impl Controls<'_> {
     /// The second half: waits until every term has ended. Not a stable interface.
     ///
     /// # Errors
-    /// [`Error::NotStopped`].
+    /// [`Error::NotStopped`], or the freeze has ended first.
     #[doc(hidden)]
     pub async fn await_freeze(&self, frozen: &Frozen) -> Result<(), Error> {
         let patience = Patience::new(self.clock(), STOP_TIMEOUT);
@@ -193,7 +193,7 @@ impl Controls<'_> {
                 Ok(tables) if tables.leases.iter().all(|row| row.frozen.is_none()) => {
                     let text = "the freeze has expired or been lifted before the jobs were seen to \
                                 stop, so they may be running; freeze again, for longer than the lease's TTL";
-                    return Err(Error::NotStopped(text.to_owned()));
+                    return Err(Error::Precondition(text.to_owned()));
                 }
                 Ok(LeaseTables {
                     now,
