@@ -146,10 +146,10 @@ pub mod internal {
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
 
     // Requested runs and the history.
+    pub use crate::control::cron_history::inherit_cron_times;
     pub use crate::control::held::{approved_key, awaits_approval, held_key, put_approval};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::new_runs::{force_new_run, run_in_doubt};
-    pub use crate::control::renamed_cron::inherit_cron_times;
     pub use crate::control::requested::finish::{cancel_run, record_cancellations};
     pub use crate::control::requested::lookup::{RequestFilter, Tables};
     pub use crate::control::requested::plugin_of;

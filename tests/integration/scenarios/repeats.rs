@@ -2,10 +2,12 @@
 
 use aedile_log::RunRecord;
 use aedile_state::Dialect::Base;
+use aedile_tests_sim::plan::Fault;
+use aedile_tests_sim::world::Server;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, plan, secs};
+use crate::cluster::{Cluster, key, plan, secs};
 
 /// The grant that gives a job effects.
 const EFFECTS: &str = "--grant commands.put-kv,http.send";
@@ -396,26 +398,41 @@ fn a_lost_post_on_an_interval_is_not_sent_again() {
     );
 }
 
+/// The record that a crashed pass leaves of its run `crashed`.
+fn leave_pass_run(cluster: &mut Cluster, job: &str) {
+    let record = json!({"id": "crashed", "began": cluster.now().0});
+    cluster.put(
+        &format!("aedile/plugin-pass-run/{job}"),
+        &record.to_string(),
+    );
+}
+
 #[test]
 fn a_confirmed_old_dump_sends_no_post_again() {
     let pass = format!("run --until-idle --standalone {ORIGIN}");
-    for kind in ["interval", "cron", "request"] {
+    for kind in ["interval", "short", "cron", "deadline", "request", "pass"] {
         let mut cluster = Cluster::stopped(plan(Base));
         cluster.aedile(0, &pass);
         let schedule = match kind {
             "interval" => "--every 1h".to_owned(),
+            "short" => "--every 1m --attempts none".to_owned(),
             "cron" => daily_in(&cluster, 5),
+            "deadline" => daily_in(&cluster, 5) + " --deadline 1m",
             _ => "--on-demand".to_owned(),
         };
         deploy_post(&mut cluster, &schedule);
-        if kind == "request" {
-            cluster.aedile(0, "plugin run http.bill");
+        match kind {
+            "request" => drop(cluster.aedile(0, "plugin run http.bill")),
+            "pass" => leave_pass_run(&mut cluster, POST),
+            _ => {}
         }
         cluster.advance(secs(10));
         let dump = cluster.dump();
-        cluster.aedile(0, &pass);
-        assert_eq!(history(&mut cluster, POST, "outcome"), ["done"], "{kind}");
+        cluster.aedile(0, &format!("{pass} --only {POST}"));
+        let outcomes = history(&mut cluster, POST, "outcome");
+        assert_eq!(outcomes.last().unwrap(), "done", "{kind}");
         cluster.aedile(0, "backup now");
+        cluster.advance(secs(60));
 
         cluster.load(&dump);
         cluster.aedile(0, "store confirm");
@@ -424,11 +441,40 @@ fn a_confirmed_old_dump_sends_no_post_again() {
         assert!(!cluster.runs().iter().any(is_sent), "{kind}");
         let health = &cluster.json(0, "plugin show http.bill")["health"];
         assert_eq!(health["state"], "failing", "{kind}");
-        cluster.aedile(0, "plugin run http.bill");
+        cluster.aedile(2, "plugin run http.bill");
+
+        let in_doubt = history(&mut cluster, POST, "run_id").pop().unwrap();
+        cluster.aedile(0, &format!("runs retry {}", in_doubt.as_str().unwrap()));
         cluster.aedile(0, &pass);
-        let outcomes = history(&mut cluster, POST, "outcome");
-        assert_eq!(outcomes.last().unwrap(), "done", "{kind}");
+        let retried = cluster.runs().into_iter().filter(is_sent);
+        let ids: Vec<_> = retried.map(|run| run.detail["run_id"].clone()).collect();
+        assert_eq!(ids, [in_doubt], "{kind}");
+        cluster.aedile(0, "plugin run http.bill");
     }
+}
+
+#[test]
+fn an_outdated_version_does_not_judge_the_run_of_a_crashed_pass() {
+    let mut cluster = Cluster::new(Base, 4);
+    let anna = cluster.leading("anna", "");
+    let bert = cluster.node("bert", "");
+    deploy(
+        &mut cluster,
+        &module("1.0.0", 0),
+        "--on-demand --idempotent",
+    );
+    cluster.plugin_on(&bert, "job", |job| job.version == "1.0.0");
+    cluster.aedile(0, "lease freeze");
+    cluster.terminate(&anna);
+    cluster.inject(Fault::Cut(bert.machine, Server::Bucket, secs(20)));
+    deploy(&mut cluster, &module("2.0.0", 0), "--idempotent=false");
+    leave_pass_run(&mut cluster, "job");
+    let mark = json!({"run": "crashed", "phase": "open", "has_effect": true});
+    cluster.put(&key("job", "run-mark/0"), &mark.to_string());
+    cluster.aedile(0, "lease unfreeze");
+    cluster.advance(secs(90));
+    assert_eq!(history(&mut cluster, "job", "outcome"), ["failed"]);
+    cluster.aedile(2, "plugin run job");
 }
 
 #[test]

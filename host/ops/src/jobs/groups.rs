@@ -1,7 +1,7 @@
 //! Drafts the changes that a file's group causes: a job joins it, or is pruned from it.
 
 use aedile_runtime::control::Action;
-use aedile_runtime::internal::{RunStage, UnfinishedRun};
+use aedile_runtime::internal::UnfinishedRun;
 
 use super::deployed::KnownJob;
 use super::draft::{Drafter, JobStep};
@@ -25,8 +25,7 @@ impl Drafter<'_> {
         let older_nodes = older_nodes::notes_on(self.nodes, &report);
         // A heartbeat shows a tick only some time after its start.
         let is_ticking = self.nodes.is_ticking(name)
-            || UnfinishedRun::all(&self.log.view().state, name)
-                .any(|run| run.stage == RunStage::InAttempt);
+            || UnfinishedRun::is_any_in_attempt(&self.log.view().state, name);
         if is_ticking && !report.notes.iter().any(|note| note == CUTS_RUN_SHORT) {
             report.notes.push(CUTS_RUN_SHORT.to_owned());
         }

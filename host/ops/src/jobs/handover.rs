@@ -30,9 +30,7 @@ impl JobsPlan {
         let mut awaited = None;
         let view = loop {
             let view = log.catch_up(CATCH_UP_TIMEOUT).await?;
-            let is_busy = |former: &&str| {
-                UnfinishedRun::all(&view.state, former).any(|run| run.stage == RunStage::InAttempt)
-            };
+            let is_busy = |former: &&str| UnfinishedRun::is_any_in_attempt(&view.state, former);
             let busy = renames.iter().map(|&(former, _)| former).find(is_busy);
             let Some(former) = busy.filter(|_| cluster.clock.boot() < deadline) else {
                 break view;

@@ -1,10 +1,11 @@
-//! The runs of a plugin that can still have another tick.
+//! The runs of a plugin that have not ended.
 
 use std::collections::BTreeSet;
 
 use aedile_state::State;
 use serde::Deserialize;
 
+use super::pass_run::PassRun;
 use super::read::was_granted_writes;
 use super::repetition::Repetition;
 use super::requested::queue::{self, Pending};
@@ -55,6 +56,8 @@ pub enum RunOrigin {
     Request,
     /// The retry with this id.
     Retry(String),
+    /// The single pass that names the plugin. If that has stopped, the next leader ends the run.
+    Pass,
 }
 
 /// What is known of an unfinished run, from the weakest evidence of a commit to the strongest.
@@ -73,7 +76,7 @@ pub enum RunStage {
     InDoubt,
 }
 
-/// A run that can still have another tick.
+/// A run that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnfinishedRun {
@@ -86,12 +89,22 @@ pub struct UnfinishedRun {
 }
 
 impl UnfinishedRun {
-    /// A plugin's scheduled run, and then its queue. A run that serves several of those repeats.
+    /// A plugin's scheduled run, that of a pass, and then its queue. A run that serves several of those repeats.
     pub fn all<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Self> + 'a {
         let record = state.kv_get(&open_run_key(plugin));
         let scheduled = record.and_then(OpenRunSummary::parse).map(Self::scheduled);
+        let named = PassRun::read(state, plugin).map(|run| Self {
+            id: run.identity.id,
+            origin: RunOrigin::Pass,
+            stage: RunStage::InAttempt,
+        });
         let requested = queue::pending(state, plugin).map(Self::requested);
-        scheduled.into_iter().chain(requested)
+        scheduled.into_iter().chain(named).chain(requested)
+    }
+
+    /// Whether any of them has an attempt that is in progress, or has crashed.
+    pub fn is_any_in_attempt(state: &State, plugin: &str) -> bool {
+        Self::all(state, plugin).any(|run| run.stage == RunStage::InAttempt)
     }
 
     /// Those that may have committed. A crash leaves no report, so the runs of a plugin that can

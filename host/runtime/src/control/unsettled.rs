@@ -7,6 +7,7 @@ use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::job_health::due::{advance_last_run, last_recorded_run, last_runner, open_run_time};
+use super::pass_run::PassRun;
 use super::resumable::{RunOrigin, RunStage, UnfinishedRun};
 use super::{RequestedRun, latest, latest_number};
 use crate::model::run_id::RunIdentity;
@@ -106,11 +107,7 @@ impl UnsettledRun {
         doubt: Doubt,
         now: i64,
     ) -> Option<Self> {
-        let run = RunIdentity {
-            id: request.run_id.clone()?,
-            scheduled_at: request.scheduled_at,
-        };
-        let run = Self::new(state, &request.plugin, run, doubt, now);
+        let run = Self::new(state, &request.plugin, request.identity()?, doubt, now);
         Some(Self {
             request: Some(request.id.clone()),
             input: request.input.clone(),
@@ -145,19 +142,19 @@ impl UnsettledRun {
         })
     }
 
-    /// The scheduled run that a removal has cut short, if it may have committed. No leader ends it
-    /// until the job returns.
+    /// The run of the schedule or of a pass that a removal has cut short, if it may have committed. No
+    /// leader ends it until the job returns.
     pub fn left_by_removal(state: &State, plugin: &str) -> Option<Self> {
         if !is_removed(state, plugin) {
             return None;
         }
         let run = UnfinishedRun::possibly_committed(state, plugin, RunStage::InAttempt)
-            .find(|run| run.origin == RunOrigin::Schedule)?;
+            .find(|run| matches!(run.origin, RunOrigin::Schedule | RunOrigin::Pass))?;
         let identity = RunIdentity {
             id: run.id,
             scheduled_at: None,
         };
-        let began = open_run_time(state, plugin)?;
+        let began = open_run_time(state, plugin).max(PassRun::time(state, plugin))?;
         Some(Self::new(
             state,
             plugin,
@@ -167,9 +164,8 @@ impl UnsettledRun {
         ))
     }
 
-    /// The commands that store it, and drop the plugin's oldest. An interval counts from a request that
-    /// may have taken effect, as it does from a scheduled run.
-    pub(crate) fn store(mut self, state: &State) -> Vec<Command> {
+    /// The commands that store it, and drop the plugin's oldest.
+    pub(crate) fn store(&mut self, state: &State) -> Vec<Command> {
         let mut others = stored(state, &key(&self.plugin, ""));
         for earlier in others.extract_if(.., |other| other.run_id == self.run_id) {
             self.began = self.began.min(earlier.began);
@@ -183,8 +179,14 @@ impl UnsettledRun {
             key: key(&self.plugin, &self.run_id),
             value: serde_json::json!(self).to_string().into_bytes(),
         };
-        let mut commands: Vec<_> = deletes.chain([put]).collect();
-        if self.request.is_some() && self.input.is_none() && self.doubt == Doubt::MayHaveCommitted {
+        deletes.chain([put]).collect()
+    }
+
+    /// The same for the failed run of a request or a pass. Without an input, an interval counts from it
+    /// as from a scheduled run.
+    pub(crate) fn store_unscheduled(mut self, state: &State) -> Vec<Command> {
+        let mut commands = self.store(state);
+        if self.input.is_none() {
             commands.extend(advance_last_run(state, &self.plugin, self.began));
         }
         commands
@@ -204,7 +206,7 @@ mod tests {
                 id: number.to_string(),
                 scheduled_at: None,
             };
-            let run = UnsettledRun::new(&state, "job", run, Doubt::MayHaveCommitted, now);
+            let mut run = UnsettledRun::new(&state, "job", run, Doubt::MayHaveCommitted, now);
             for command in run.store(&state) {
                 state.apply(&command).unwrap();
             }

@@ -47,6 +47,8 @@ pub(crate) struct RetryGuard {
     pub(crate) has_earlier_effects: bool,
     /// The operator's retry that the tick serves, with the id of its request.
     pub(crate) retried: Option<(String, RetriedRun)>,
+    /// As in [`RetriedRun::may_exceed`].
+    pub(crate) may_exceed_mark: bool,
 }
 
 impl CurrentRun {
@@ -129,7 +131,7 @@ impl<B: Backend> PluginHost<B> {
                 Declared::Done => wit::Declaration::Done,
                 Declared::NotDone => wit::Declaration::NotDone,
             }),
-            is_lost: run.is_lost,
+            is_lost: guard.may_exceed_mark,
         });
         wit::AttemptInfo {
             is_idempotent: self.is_idempotent,

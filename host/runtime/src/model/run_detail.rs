@@ -9,6 +9,7 @@ use super::activity::{LogLine, LogPosition};
 use super::not_exercised::NotExercised;
 use super::readable_fields;
 use super::reclaimed::Reclaimed;
+use super::run_id::RunIdentity;
 use super::trigger::RunTrigger;
 
 #[expect(
@@ -109,6 +110,17 @@ pub struct RunDetail {
 }
 
 impl RunDetail {
+    /// That of the entry, without ticks, which ends a run.
+    pub(crate) fn of_end(run: RunIdentity, trigger: RunTrigger, may_have_committed: bool) -> Self {
+        Self {
+            run_id: Some(run.id),
+            scheduled_at: run.scheduled_at,
+            trigger: Some(trigger),
+            may_have_committed,
+            ..Self::default()
+        }
+    }
+
     /// Reads a record. A field that another version omits or writes differently has its default.
     pub fn of(run: &RunRecord) -> Self {
         Self::deserialize(&run.detail).unwrap_or_else(|_| readable_fields(&run.detail))

@@ -87,7 +87,7 @@ async fn record(context: &NodeContext, log: &Log, loss: &Loss) -> Result<(), Con
     };
     let mut writes = found.repairs;
     let current = &log.view().state;
-    for run in lost_successes(commands(state, lost), current, record.at_ms) {
+    for mut run in lost_successes(commands(state, lost), current, record.at_ms) {
         writes.extend(run.store(current));
     }
     writes.extend(record.store(current, loss.noticed.0));

@@ -73,7 +73,8 @@ impl CatchUp {
             .and_then(|span| i64::try_from(span.as_millis()).ok());
         let too_late = deadline_ms.map(|span| UnixMillis(now.0.saturating_sub(span)));
         if let Some(too_late) = too_late.filter(|too_late| first <= *too_late) {
-            return (latest(cron, first, too_late.min(until)), None);
+            let time = latest(cron, first, too_late.min(until));
+            return (time, self.is_in_doubt(time).then_some(Ending::Unrecorded));
         }
         if self.is_per_period
             && let Some(time) = before_backlog(cron, first, until)
@@ -175,6 +176,18 @@ mod tests {
                 ..CatchUp::default()
             };
             assert_eq!(next(rules, now), (expected, None));
+        }
+    }
+
+    #[test]
+    fn a_time_past_its_deadline_may_have_had_a_run_that_is_lost() {
+        for (lost_until, expected) in [(25, Some(Ending::Unrecorded)), (15, None)] {
+            let rules = CatchUp {
+                deadline: Some(Duration::from_secs(8)),
+                lost_until: Some(ms(lost_until)),
+                ..CatchUp::default()
+            };
+            assert_eq!(next(rules, 29), (20, expected));
         }
     }
 

@@ -11,9 +11,10 @@ use aedile_state::{Command, State};
 
 use super::{last_run, open_run};
 use crate::backend::Backend;
+use crate::control::Record;
+use crate::control::cron_history::{is_in_force, records, since_set};
 use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
-use crate::control::renamed_cron::schedule_start;
-use crate::control::{self, Action, Record};
+
 use crate::guard::Guards;
 use crate::model::elapsed;
 use crate::model::report::Problem;
@@ -118,17 +119,6 @@ fn last_ended(
     Some(under_current_rules(state, loaded.name(), cron, noted))
 }
 
-/// The loaded revision and the readable ones before it, newest first. Each has the time at which its
-/// schedule starts.
-fn records(state: &State, loaded: &LoadedPlugin) -> impl Iterator<Item = Record> {
-    let numbers = (1..=loaded.revision.unwrap_or(0)).rev();
-    numbers.map_while(|number| {
-        let mut revision = control::revision(state, loaded.name(), number)?.ok()?;
-        revision.record.at_ms = schedule_start(state, loaded.name(), &revision);
-        Some(revision.record)
-    })
-}
-
 /// The periods that have cron times without a run, and that a disable has since followed; newest
 /// first. Each starts after its first time, and includes its second.
 pub(super) fn due_before_disable(
@@ -143,8 +133,7 @@ pub(super) fn due_before_disable(
             && record.schedule.cron.is_some()
             && record.schedule.cron == loaded.settings.schedule.cron
     };
-    // A canary's schedule is not in force.
-    let in_force = records(state, loaded).filter(|record| record.canary == 0 || !record.enabled);
+    let in_force = records(state, loaded.name(), loaded.revision.unwrap_or(0)).filter(is_in_force);
     let (mut periods, mut end) = (Vec::new(), None);
     for record in in_force.take_while(is_same_schedule) {
         let set = UnixMillis(record.at_ms);
@@ -172,21 +161,13 @@ pub(crate) fn done(
 ) -> Option<UnixMillis> {
     let changed = has_changed(state, loaded);
     let noted = last_ended(state, loaded, cron, now);
-    let mut records = records(state, loaded);
+    let mut records = records(state, loaded.name(), loaded.revision.unwrap_or(0));
     // A revision without a schedule says nothing about a change to the node's own settings.
     let set = records
         .next()
         .filter(|newest| !changed || newest.schedule.cron.is_some())
         .map(|newest| {
-            let keeps_it = |record: &Record| {
-                record.enabled
-                    && record.action != Action::Remove
-                    && record.schedule.cron == newest.schedule.cron
-            };
-            // A canary's schedule is not in force.
-            let mut earlier = records
-                .filter(|record| record.canary == 0 || !record.enabled)
-                .take_while(keeps_it);
+            let mut earlier = since_set(records, newest.schedule.cron.as_deref());
             let mut since = newest.at_ms;
             // Revisions from before the last run cannot change the result.
             while noted < Some(UnixMillis(since))

@@ -10,6 +10,8 @@ use crate::backend::Backend as _;
 use crate::control::held::awaits_approval;
 use crate::control::unsettled::retry_advice;
 use crate::model::outcome::RunOutcome;
+use crate::model::run_detail::RunDetail;
+use crate::model::trigger::RunTrigger;
 use crate::source::LoadedPlugin;
 
 /// Gives up the open run, if it has reached its end. Returns why, and when the next one is due.
@@ -28,7 +30,7 @@ pub(super) async fn give_up(
     } else if awaits_approval(&guards.backend.latest().state, plugin) {
         // The plugin's error names the command that helps.
         cause
-    } else if schedule.is_per_period() || ending == Ending::Unrecorded {
+    } else if schedule.is_per_period() {
         format!("{cause}; to run it for its time, use `aedile runs retry {run_id}`")
     } else {
         format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")
@@ -41,9 +43,10 @@ pub(super) async fn give_up(
     // Otherwise the next leader comes to the same end, and records it.
     if schedule.is_saved() || guards.authority().is_ok() {
         tracing::error!(plugin, run_id, "{summary}");
+        let detail = RunDetail::of_end(run.identity, RunTrigger::Schedule, run.may_have_committed);
         runner
             .history()
-            .given_up(loaded, run, outcome, summary.clone())
+            .given_up(loaded, outcome, summary.clone(), detail)
             .await;
     }
     Some((summary, due))

@@ -20,7 +20,6 @@ mod metrics;
 mod open_run;
 mod ownership;
 mod pass;
-mod pass_run;
 mod pass_schedule;
 mod plugin_stats;
 #[cfg(test)]

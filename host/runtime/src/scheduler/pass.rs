@@ -8,7 +8,6 @@ use aedile_engine::Control;
 use aedile_state::State;
 
 use super::drain::{MAX_TICKS, MAX_UNSEEN_TICKS, Ticker, drain};
-use super::pass_run::PassRun;
 use super::pass_schedule::{PassSchedule, Standing};
 use super::policy::{Queue, Trigger};
 use super::request_sweep::Sweep;
@@ -38,8 +37,6 @@ pub(crate) struct Pass<'a, C> {
     runners: BTreeMap<String, Runner>,
     /// Those of the jobs that are not idempotent.
     schedules: BTreeMap<String, PassSchedule>,
-    /// The runs that those jobs have only because they are named.
-    named_runs: BTreeMap<String, PassRun>,
     /// Those jobs, and the ones on demand, that had a request or a scheduled run. They get no other.
     had_run: BTreeSet<String>,
     /// What each plugin has reported, apart from its requested runs.
@@ -62,7 +59,6 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             control,
             runners: BTreeMap::new(),
             schedules: BTreeMap::new(),
-            named_runs: BTreeMap::new(),
             had_run: BTreeSet::new(),
             items: BTreeMap::new(),
             served: BTreeMap::new(),
@@ -114,8 +110,8 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             if let Queue::Empty | Queue::Delayed(_) = runner.queue(loaded, set).await {
                 break;
             }
-            let claimed = runner.claim(loaded, set).await;
-            if let Some(request) = runner.failed_at_claim.take() {
+            let (claimed, failed) = runner.claim(loaded, set).await;
+            if let Some(request) = failed {
                 let reason = format!("run {}: {}", request.id, request.reason.unwrap_or_default());
                 self.failures.push((name.to_owned(), reason));
             }
@@ -241,12 +237,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             acquired => acquired?,
         }
         let name = loaded.name();
-        self.runner(name);
-        let runner = &self.runners[name];
-        let failures = self.failures.len();
-        if let Some(report) = PassRun::inherit(runner, loaded).await {
-            self.failures.push((name.to_owned(), report));
-        }
+        let (runner, failures) = (&self.runners[name], self.failures.len());
         let schedule = self.schedules.entry(name.to_owned());
         let schedule = schedule.or_insert_with(|| PassSchedule::new(runner, loaded));
         let standing = schedule.standing(runner, loaded, &mut self.failures).await;
@@ -292,16 +283,20 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         }
     }
 
+    /// Takes the plugin over, and ends the run that an earlier pass has left.
     async fn acquire(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {
-        let owner = self.leader.queue_owner();
-        let acquiring = Box::pin(ownership::acquire(&owner, loaded.name(), &owner.stop));
-        match owner.clock.timeout(OWNERSHIP_WAIT, acquiring).await {
-            Ok(Some(())) => Ok(()),
-            Ok(None) => Err(BackendError::LeaseLost),
-            Err(_) => Err(BackendError::Unavailable(
-                "a node runs this plugin under another lease".to_owned(),
-            )),
+        let (name, owner) = (loaded.name(), self.leader.queue_owner());
+        let acquiring = Box::pin(ownership::acquire(&owner, name, &owner.stop));
+        let Ok(acquired) = owner.clock.timeout(OWNERSHIP_WAIT, acquiring).await else {
+            let reason = "a node runs this plugin under another lease";
+            return Err(BackendError::Unavailable(reason.to_owned()));
+        };
+        acquired.ok_or(BackendError::LeaseLost)?;
+        if let Some(report) = self.runner(name).end_earlier_pass_run(loaded).await {
+            self.had_run.insert(name.to_owned());
+            self.failures.push((name.to_owned(), report));
         }
+        Ok(())
     }
 
     /// Runs one tick. `role` is what it counts as for the schedule, if the pass follows that.
@@ -383,14 +378,8 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
             .await;
         let items = self.items.entry(name.to_owned()).or_default();
         items.add(ticked.items());
-        if PassRun::is_needed(loaded, &self.leader.tasks.guards.backend.latest())
-            && let (Some(identity), Some(now)) = (&ticked.run, ticked.now)
-        {
-            let run = self.named_runs.entry(name.to_owned());
-            let run = run.or_insert_with(|| PassRun::new(identity.clone(), now.0));
-            if let Some(report) = run.ticked(&self.runners[name], loaded, &ticked).await {
-                ticked.end.text = report;
-            }
+        if let Some(report) = self.runner(name).settle_pass_run(loaded, &ticked).await {
+            ticked.end.text = report;
         }
         ticked
     }

@@ -16,7 +16,6 @@ use super::backoff::BackoffWatch;
 use super::backups::DecisionWatch;
 use super::canary::progress::Occasion;
 use super::give_up::give_up;
-use super::pass_run::PassRun;
 use super::policy::{
     Due, Inputs, LoadedVersions, MAX_PAUSE_DOUBLINGS, Next, Policy, Queue, ScheduleChange, Ticked,
     Trigger,
@@ -116,7 +115,7 @@ impl PluginTask {
         while let Some(loaded) = self.current().map(|(loaded, _)| loaded) {
             watched.set_limit(longest_tick(&loaded).max(IDLE_WAKEUP) + STALL_LIMIT);
             let mut policy = self.begin(&loaded, previous.take());
-            PassRun::inherit(&self.runner, &loaded).await;
+            self.runner.end_earlier_pass_run(&loaded).await;
             let ended = self.run_version(&mut policy, &loaded).await;
             self.runner.interrupt().await;
             // An outdated version has neither ticked nor read the schedule, and must not judge its run.
@@ -192,7 +191,7 @@ impl PluginTask {
                 Next::Tick(trigger) | Next::CanaryAndTick(trigger) => {
                     let trigger = match trigger {
                         Trigger::Schedule => Some(trigger),
-                        _ => self.runner.claim(loaded, &set).await,
+                        _ => self.runner.claim(loaded, &set).await.0,
                     };
                     drop(set);
                     let Some(trigger) = trigger else { continue };

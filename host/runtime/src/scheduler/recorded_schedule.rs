@@ -252,7 +252,8 @@ impl RecordedSchedule {
                 ..RunIdentity::random(&backend.clock)
             },
         };
-        self.run = Some(OpenRun::new(identity, state, loaded));
+        let run = self.run.insert(OpenRun::new(identity, state, loaded));
+        run.may_have_committed = self.catch_up.is_in_doubt(time);
         self.slot = cron.after(time);
     }
 

@@ -248,10 +248,14 @@ impl Requests {
         let mut outcomes = Vec::new();
         self.serving
             .retain(|request| request.is_queued(&view.state));
-        self.serving.retain(|request| {
+        self.serving.retain_mut(|request| {
             let outcome = if let Some(reason) = cancellation(request, &view.state, set) {
                 request.record(RunState::Cancelled, Some(reason))
-            } else if let Some(reason) = refusal(request, loaded, &view.state, now) {
+            } else if may_have_run_unrecorded(request, loaded, &view.state, now) {
+                request.progress.may_have_committed = true;
+                let reason = Ending::Unrecorded.reason().to_owned();
+                request.record(RunState::Failed, Some(reason))
+            } else if let Some(reason) = refusal(request, loaded, &view.state) {
                 request.record(RunState::Failed, Some(reason))
             } else {
                 return true;
@@ -516,17 +520,9 @@ fn completed(request: &Pending) -> RequestedRun {
 }
 
 /// Why a tick would not do what the request asks, or could do it twice.
-fn refusal(
-    request: &Pending,
-    loaded: &LoadedPlugin,
-    state: &State,
-    now: UnixMillis,
-) -> Option<String> {
+fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<String> {
     if request.is_damaged {
         return Some("its record cannot be read, so its input is unknown".to_owned());
-    }
-    if may_have_run_unrecorded(request, loaded, state, now) {
-        return Some(Ending::Unrecorded.reason().to_owned());
     }
     // It was queued before that run had failed.
     if request.progress.run.is_none()
@@ -550,7 +546,7 @@ fn may_have_run_unrecorded(
     now: UnixMillis,
 ) -> bool {
     let catch_up = CatchUp::of(loaded, state, now);
-    if !catch_up.is_in_doubt(UnixMillis(request.stored.at_ms)) {
+    if request.is_damaged || !catch_up.is_in_doubt(UnixMillis(request.stored.at_ms)) {
         return false;
     }
     let run = request.progress.run.as_ref();

@@ -1,6 +1,8 @@
 //! Runs one plugin's live ticks, records their runs and settles their requests. Nodes and single
 //! passes differ only in when they call it.
 
+mod pass_run;
+
 use std::future::ready;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
@@ -17,7 +19,6 @@ use super::canary::Mirror;
 use super::catch_up::last_loss;
 use super::health_report::{self, HealthReporter};
 use super::open_run::Offer;
-use super::pass_run::PassRun;
 use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
@@ -25,6 +26,7 @@ use super::waiting::Waiting;
 use super::{LeaderIdentity, PluginStats, TickResult, tick};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::RequestedRun;
+use crate::control::pass_run::PassRun;
 use crate::control::requested::queue::Pending;
 use crate::control::run_mark::RunMark;
 use crate::host::PluginHost;
@@ -32,6 +34,7 @@ use crate::host::run::{CurrentRun, IdUse, RetryGuard};
 use crate::model::error::chain;
 use crate::model::keyed_writes::{RECENT_ENTRIES, may_repeat_keys};
 use crate::model::outcome::RunOutcome;
+use crate::model::run_detail::RunDetail;
 use crate::model::run_id::RunIdentity;
 use crate::model::tick::TickOutcome;
 use crate::model::trigger::RunTrigger;
@@ -77,10 +80,8 @@ pub(super) struct Runner {
     requests: Requests,
     /// The wait in which the last tick has ended.
     pub(super) waiting: Option<Waiting>,
-    /// The request that the last claim has failed without a tick.
-    pub(super) failed_at_claim: Option<RequestedRun>,
-    /// The run of a single pass.
-    pass: Option<RunIdentity>,
+    /// The run of a single pass that is neither scheduled nor requested, once it has begun.
+    pass: Option<PassRun>,
 }
 
 impl Runner {
@@ -99,7 +100,6 @@ impl Runner {
             leader: leader.clone(),
             plugin: plugin.to_owned(),
             waiting: None,
-            failed_at_claim: None,
             pass: None,
         }
     }
@@ -109,35 +109,26 @@ impl Runner {
         self.requests.queue(loaded, set).await
     }
 
-    /// Claims the requests that the next tick is to serve. Returns `None` if there are none after
-    /// all, for example because they were cancelled.
+    /// Claims the requests that the next tick is to serve. Returns their trigger, unless there are none
+    /// after all, and the last request that has failed instead.
     pub(super) async fn claim(
         &mut self,
         loaded: &LoadedPlugin,
         set: &PluginSet,
-    ) -> Option<Trigger> {
+    ) -> (Option<Trigger>, Option<RequestedRun>) {
         let is_new_run = !self.requests.is_serving();
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
-        self.failed_at_claim.clone_from(&self.requests.given_up);
-        self.report_given_up(loaded, None).await;
+        let failed = self.report_given_up(loaded, None).await;
         if is_new_run || claimed.is_none() {
             self.end_entry().await;
         }
-        claimed
+        (claimed, failed)
     }
 
-    /// The run of the next tick.
-    fn identity(&mut self, scheduled: Option<&RunIdentity>) -> RunIdentity {
-        let clock = &self.leader.tasks.guards.backend.clock;
-        let known = self
-            .requests
-            .identity(scheduled)
-            .or_else(|| scheduled.cloned());
-        known.unwrap_or_else(|| {
-            self.pass
-                .get_or_insert_with(|| RunIdentity::random(clock))
-                .clone()
-        })
+    /// The requested or scheduled run of the next tick, if it has one.
+    fn identity(&self, scheduled: Option<&RunIdentity>) -> Option<RunIdentity> {
+        let requested = self.requests.identity(scheduled);
+        requested.or_else(|| scheduled.cloned())
     }
 
     /// What a canary sees of the next tick's run, if that is known.
@@ -148,8 +139,7 @@ impl Runner {
                 .map(|time| CurrentRun::dry(RunTrigger::Schedule, Some(time))),
         };
         let input = self.requests.input();
-        let open = self.requests.identity(scheduled).or(scheduled.cloned());
-        let run_id = open.map(|run| run.id);
+        let run_id = self.identity(scheduled).map(|run| run.id);
         Mirror { input, run, run_id }
     }
 
@@ -181,16 +171,17 @@ impl Runner {
             || served
                 .iter()
                 .any(|request| request.has_unmarked_effects(has_changed));
-        let mut retried = served.first().and_then(Pending::retried);
-        if let Some((_, run)) = &mut retried {
+        let retried = served.first().and_then(Pending::retried);
+        let may_exceed_mark = retried.as_ref().is_some_and(|(_, run)| {
             let backend = &self.leader.tasks.guards.backend;
             let state = &backend.latest().state;
             let mark = RunMark::find(state, &self.plugin, &run.id);
-            run.is_lost = run.may_exceed(mark.as_ref(), last_loss(state, backend.clock.unix()));
-        }
+            run.may_exceed(mark.as_ref(), last_loss(state, backend.clock.unix()))
+        });
         Ok(RetryGuard {
             has_earlier_effects,
             retried,
+            may_exceed_mark,
             age: (self.requests.retry_age()).or(scheduled.and_then(|offer| offer.replay_age)),
             may_repeat_keys,
         })
@@ -216,7 +207,11 @@ impl Runner {
         control: Control,
         may_start: impl FnOnce(&State) -> bool,
     ) -> TickResult {
-        let identity = self.identity(scheduled.as_ref().map(Offer::identity));
+        let known = self.identity(scheduled.as_ref().map(Offer::identity));
+        let is_pass_run = known.is_none();
+        let identity = known
+            .or_else(|| Some(self.pass.as_ref()?.identity.clone()))
+            .unwrap_or_else(|| RunIdentity::random(&self.leader.tasks.guards.backend.clock));
         let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
         let guard = Box::pin(self.retry_guard(loaded, &identity, scheduled.as_ref())).await;
         let retry = guard.as_ref().cloned().unwrap_or_default();
@@ -224,7 +219,7 @@ impl Runner {
         let resumed = CancellationToken::new();
         let mut earlier = self.waiting.take();
         let leader = &self.leader;
-        let (requests, tracker) = (&self.requests, &self.tracker);
+        let (requests, tracker, pass) = (&self.requests, &self.tracker, &mut self.pass);
         let guards = &leader.tasks.guards;
         let is_held =
             guards.trust.knowledge().suggests_copy(&guards.backend.log) && loaded.has_effects();
@@ -248,9 +243,11 @@ impl Runner {
                 None => (identity.clone(), Vec::new()),
             };
             writes.extend(requests.pin(&identity));
-            if trigger == RunTrigger::Pass && PassRun::is_needed(loaded, &host.view) {
-                let run = PassRun::new(identity.clone(), host.now);
-                writes.extend(run.announce(&host.view.state, loaded.name()));
+            if is_pass_run {
+                let run = pass.get_or_insert_with(|| PassRun::new(identity.clone(), host.now));
+                if pass_run::is_recorded(loaded, &host.view) {
+                    writes.extend(run.announce(&host.view.state, loaded.name()));
+                }
             }
             tracker.tick_began(
                 &loaded.manifest().version,
@@ -333,11 +330,13 @@ impl Runner {
         ended
     }
 
-    /// Reports a request whose failure its last tick does not fully describe, if there is one.
-    async fn report_given_up(&mut self, loaded: &LoadedPlugin, run: Option<&RunIdentity>) {
-        let Some(request) = self.requests.given_up.take() else {
-            return;
-        };
+    /// Reports and returns a request whose failure its last tick does not fully describe.
+    async fn report_given_up(
+        &mut self,
+        loaded: &LoadedPlugin,
+        run: Option<&RunIdentity>,
+    ) -> Option<RequestedRun> {
+        let request = self.requests.given_up.take()?;
         let run = run.map(|run| run.id.as_str());
         let reason = request.reason.clone().unwrap_or_default();
         let error = request.last_run.as_ref().filter(|last| last.failed);
@@ -345,15 +344,21 @@ impl Runner {
             Some(error) => format!("{reason} ({error})"),
             None => reason,
         };
+        let outcome = RunOutcome::Failed;
         if health_report::counts(loaded, request.input.is_some()) {
-            let outcome = RunOutcome::Failed;
             self.health
                 .given_up(loaded, run, outcome, reason.clone())
                 .await;
         }
-        if request.may_have_committed {
-            self.runs.unsettled(loaded, request, reason).await;
+        if let Some(run) = request.identity().filter(|_| request.may_have_committed) {
+            let detail = RunDetail {
+                asked_by: vec![request.who.clone()],
+                requests: Some(vec![request.id.clone()]),
+                ..RunDetail::of_end(run, RunTrigger::Request, true)
+            };
+            self.runs.given_up(loaded, outcome, reason, detail).await;
         }
+        Some(request)
     }
 
     /// Records the current run so far, and returns its requests to the queue.

@@ -12,9 +12,7 @@ use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 use aedile_log::internal::record_runs;
 use aedile_log::{Log, RunRecord};
 
-use super::open_run::OpenRun;
 use super::{LeaderIdentity, PluginStats, TickResult};
-use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::model::not_exercised::NotExercised;
@@ -218,48 +216,20 @@ impl RunRecorder {
         self.write_event(loaded, outcome, summary, &detail).await;
     }
 
-    /// Records a scheduled run that has reached one of its limits.
+    /// Records the [end](RunDetail::of_end) of a run that has not succeeded.
     pub(super) async fn given_up(
         &self,
         loaded: &LoadedPlugin,
-        run: OpenRun,
         outcome: RunOutcome,
         summary: String,
+        mut detail: RunDetail,
     ) {
-        let detail = RunDetail {
-            run_id: Some(run.identity.id),
-            scheduled_at: run.identity.scheduled_at,
-            may_have_committed: run.may_have_committed,
-            revision: loaded.revision,
-            trigger: Some(RunTrigger::Schedule),
-            ..RunDetail::default()
-        };
+        detail.revision = loaded.revision;
         self.write_event(loaded, outcome, summary, &detail).await;
     }
 
-    /// Records a request that has failed, but may have committed.
-    pub(super) async fn unsettled(
-        &self,
-        loaded: &LoadedPlugin,
-        request: RequestedRun,
-        summary: String,
-    ) {
-        let detail = RunDetail {
-            run_id: request.run_id,
-            scheduled_at: request.scheduled_at,
-            may_have_committed: true,
-            revision: loaded.revision,
-            trigger: Some(RunTrigger::Request),
-            asked_by: vec![request.who],
-            requests: Some(vec![request.id]),
-            ..RunDetail::default()
-        };
-        self.write_event(loaded, RunOutcome::Failed, summary, &detail)
-            .await;
-    }
-
     /// Writes an entry that has no live ticks.
-    pub(super) async fn write_event(
+    async fn write_event(
         &self,
         loaded: &LoadedPlugin,
         outcome: RunOutcome,

@@ -141,6 +141,12 @@ pub(super) fn decide(evidence: &Evidence) -> Result<Decision, String> {
             ));
         }
         Some(RunOrigin::Retry(id)) => return Ok(Decision::Existing(id.clone())),
+        Some(RunOrigin::Pass) => {
+            return Err(
+                "it has not ended; if its single pass has stopped, the next leader or pass ends it"
+                    .to_owned(),
+            );
+        }
         Some(_) => return Err(STILL_OPEN.to_owned()),
         None => {}
     }
@@ -215,7 +221,8 @@ fn retried_run(evidence: &Evidence) -> RetriedRun {
     let mut run = RetriedRun::new(evidence.run_id.clone(), scheduled_at);
     run.began = starts.chain(unsettled.map(|run| run.began)).min();
     run.may_have_committed = unsettled.is_some_and(|run| run.doubt == Doubt::MayHaveCommitted)
-        || request.is_some_and(|request| request.may_have_committed);
+        || request.is_some_and(|request| request.may_have_committed)
+        || evidence.details().any(|detail| detail.may_have_committed);
     run.revision = evidence.earliest_revision();
     let may_have_written = unsettled.is_some()
         || run.may_have_committed

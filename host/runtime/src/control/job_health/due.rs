@@ -5,6 +5,7 @@ use aedile_clock::UnixMillis;
 use aedile_state::{Command, State};
 
 use super::facts::Facts;
+use crate::control::pass_run::PassRun;
 use crate::control::read::{is_removed_since, numbers};
 use crate::control::repetition::Repetition;
 use crate::control::resumable::{OpenRunSummary, open_run_key};
@@ -100,7 +101,8 @@ pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
 
 /// The same for a job that is being replaced, whose unfinished run counts too.
 pub fn last_begun_time(state: &State, name: &str) -> Option<i64> {
-    last_run_time(state, name).max(open_run_time(state, name))
+    let unfinished = open_run_time(state, name).max(PassRun::time(state, name));
+    last_run_time(state, name).max(unfinished)
 }
 
 /// The scheduled time of the job's unfinished run.

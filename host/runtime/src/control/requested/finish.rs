@@ -69,7 +69,7 @@ fn settlement(state: &State, outcome: &RequestedRun, now: UnixMillis) -> Vec<Com
             return Vec::new();
         }
         let run = UnsettledRun::of_request(state, outcome, Doubt::MayHaveCommitted, now.0);
-        return run.map(|run| run.store(state)).unwrap_or_default();
+        return run.map_or_default(|run| run.store_unscheduled(state));
     }
     let applied = (outcome.run_id.as_ref()).filter(|_| outcome.state == RunState::Succeeded);
     let settled = applied.and_then(|run_id| unsettled::settle(state, &outcome.plugin, run_id));

@@ -27,6 +27,7 @@ pub(crate) mod suspension;
 use serde::{Deserialize, Serialize};
 
 use super::waiting::WaitReason;
+use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 
 /// The state of a requested run.
@@ -123,6 +124,16 @@ pub struct RequestedRun {
     /// What it waits for, if that is known.
     #[serde(default)]
     pub waits_for: Option<WaitReason>,
+}
+
+impl RequestedRun {
+    /// The run that has served it. `None` if it had no tick, or an earlier release has ended it.
+    pub(crate) fn identity(&self) -> Option<RunIdentity> {
+        Some(RunIdentity {
+            id: self.run_id.clone()?,
+            scheduled_at: self.scheduled_at,
+        })
+    }
 }
 
 /// The plugin that an id belongs to; `None` if the text is not an id.

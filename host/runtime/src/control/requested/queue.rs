@@ -102,13 +102,12 @@ impl RetriedRun {
     }
 
     /// Whether it may have done more than its `mark` shows, because the metadata lost records at `loss`.
-    /// A plain retry of a run that was missed says that it has not happened.
     pub(crate) fn may_exceed(&self, mark: Option<&RunMark>, loss: Option<UnixMillis>) -> bool {
         let precedes_loss = |time: i64| Some(UnixMillis(time)) <= loss;
         match mark {
             Some(mark) => precedes_loss(mark.at),
             None => {
-                let due = self.scheduled_at.filter(|_| self.declared.is_some());
+                let due = self.scheduled_at.filter(|_| self.may_have_committed);
                 self.is_lost || self.began.or(due).is_some_and(precedes_loss)
             }
         }

@@ -19,41 +19,44 @@ use crate::source::LoadedPlugin;
 impl RecordedSchedule {
     /// The end of the interval since the last run, or now if there is none.
     pub(super) async fn read_interval(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
-        if self.replay_anchor(loaded).is_some() {
-            let now = self.read_clock().await?;
-            if self.open_run_in_doubt(loaded, now) {
-                return Some(self.boot());
-            }
-        }
-        let Some(last) = self.interval_start(loaded) else {
-            return Some(self.boot());
-        };
         if last_run::read(&self.guards.backend.latest().state, loaded).is_some() {
             self.complete_probation(loaded).await;
         }
+        let last = self.interval_start(loaded);
+        if last.is_none() && loaded.is_idempotent() {
+            return Some(self.boot());
+        }
         let now = self.read_clock().await?;
-        Some(self.interval_end(loaded, last, now).unwrap_or(self.boot()))
+        self.open_run_in_doubt(loaded, last, now);
+        let rests_since = last.filter(|_| self.run.is_none());
+        let end = rests_since.and_then(|last| self.interval_end(loaded, last, now));
+        Some(end.unwrap_or(self.boot()))
     }
 
-    /// Opens the next run only to give it up, if it may have happened before the metadata lost
-    /// records, and its id would not prevent a repeat. Returns whether it has.
-    fn open_run_in_doubt(&mut self, loaded: &LoadedPlugin, now: UnixMillis) -> bool {
+    /// Opens the run after `last` only to give it up, if it may have happened before the metadata lost
+    /// records, and its id would not prevent a repeat.
+    fn open_run_in_doubt(
+        &mut self,
+        loaded: &LoadedPlugin,
+        last: Option<UnixMillis>,
+        now: UnixMillis,
+    ) {
         let state = &self.guards.backend.latest().state;
         self.catch_up = CatchUp::of(loaded, state, now);
-        let due = match self.interval_start(loaded).zip(loaded.timetable.interval()) {
+        let due = match last.zip(loaded.timetable.interval()) {
             Some((last, interval)) => Some(later(last, interval)),
             None => deploy_time(state, loaded),
         };
         let Some(due) = due.filter(|due| self.catch_up.is_in_doubt(*due)) else {
-            return false;
+            return;
         };
         let identity = RunIdentity {
             scheduled_at: Some(due.0),
             ..self.next_identity(loaded)
         };
-        self.run = Some(OpenRun::new(identity, state, loaded));
+        let run = self.run.insert(OpenRun::new(identity, state, loaded));
+        run.may_have_committed = true;
         self.verdict = Some(Ending::Unrecorded);
-        true
     }
 
     /// The identity of the next run on an interval. A run that is replayed after a restore gets its

@@ -9,6 +9,14 @@ fn has_failed(shown: &Value) -> bool {
     shown["request"]["state"] == "failed"
 }
 
+async fn await_outcome(project: &Project, outcome: &str) {
+    let has_it = async || {
+        let runs = project.site.command(0, &["runs", "--plugin", JOB]);
+        (runs["runs"][0]["outcome"] == outcome).then_some(())
+    };
+    until(outcome, BOUND, has_it).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_crash_only_a_retry_sends_the_request_again() {
     let api = Api::start();
@@ -97,11 +105,7 @@ async fn a_scheduled_run_in_doubt_ends_even_without_a_limit_on_attempts() {
     let sent = api.receive(&[]).await;
     let run_id = key_of(&sent);
     sent.reply("502 Bad Gateway").await;
-    let has_ended = async || {
-        let runs = project.site.command(0, &["runs", "--plugin", JOB]);
-        (runs["runs"][0]["outcome"] == "failed").then_some(())
-    };
-    until("the end of the run", BOUND, has_ended).await;
+    await_outcome(&project, "failed").await;
     let health = &project.plugin(&["show", JOB])["health"];
     assert_eq!(health["state"], "failing");
     assert!(health["reason"].as_str().unwrap().contains(&run_id));
@@ -158,23 +162,16 @@ async fn neither_a_removal_nor_a_rename_ends_a_run_or_its_doubt_unnoticed() {
     )
     .await;
     let apply = |code, name| project.apply(code, &group_of(name, &api), &["--yes", "--prune"]);
-    let await_outcome = async |outcome| {
-        let has_it = async || {
-            let runs = project.site.command(0, &["runs", "--plugin", JOB]);
-            (runs["runs"][0]["outcome"] == outcome).then_some(())
-        };
-        until(outcome, BOUND, has_it).await;
-    };
     apply(0, JOB);
     let _leader = project.site.leader("a").await;
     api.receive(&[]).await.reply("503 Unavailable").await;
-    await_outcome("retry").await;
+    await_outcome(&project, "retry").await;
     apply(2, NEW);
 
     // A change ends the delay before the next attempt.
     project.plugin(&["set", JOB, "--limit=memory=32MiB"]);
     api.receive(&[]).await.reply("504 Gateway Timeout").await;
-    await_outcome("failed").await;
+    await_outcome(&project, "failed").await;
     apply(2, NEW);
 
     for name in [JOB, NEW] {
@@ -209,6 +206,46 @@ async fn a_run_that_a_removal_has_cut_short_binds_the_renamed_job() {
         api.receive(&[]).await.reply("200 OK").await;
         project.outcome(0, request["request"]["id"].as_str().unwrap());
     }
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crashed_pass_binds_the_renamed_job() {
+    const NEW: &str = "http.renamed";
+    let api = Api::start();
+    let origins = format!("http-allow = ['http.*={}']", api.url());
+    let project = Project::new(Kind::Sqlite, &origins).await;
+    let on_demand = group_of(JOB, &api).replace("interval = '1h'", "on-demand = true");
+    project.apply(0, &on_demand, &["--yes"]);
+    let mut first = pass(&project, "first");
+    let unanswered = api.receive(&[]).await;
+    first.crash();
+    let renamed = group_of(NEW, &api);
+    project.apply(2, &renamed, &["--yes", "--prune", "--wait=1s"]);
+
+    project.plugin(&["remove", JOB]);
+    project.apply(0, &renamed, &["--yes"]);
+    binary::run_for(2, &["plugin", "run", NEW, &project.site.config_flag()]);
+    let warnings = project.site.command(0, &["status"])["warnings"].to_string();
+    assert!(warnings.contains(&key_of(&unanswered)), "{warnings}");
+    // Its interval counts from the crashed run.
+    binary::run_for(0, &["run", "--until-idle", &project.site.config_flag()]);
+    api.assert_idle();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_request_follows_a_crashed_pass_that_no_leader_has_seen() {
+    let api = Api::start();
+    let project = deployed(&api, "on-demand = true").await;
+    let mut first = pass(&project, "first");
+    let unanswered = api.receive(&[]).await;
+    first.crash();
+    let request = project.plugin(&["run", JOB, "--force"]);
+    let _leader = project.site.leader("a").await;
+    let forced = api.receive(&[]).await;
+    assert_ne!(key_of(&forced), key_of(&unanswered));
+    forced.reply("200 OK").await;
+    project.outcome(0, request["request"]["id"].as_str().unwrap());
     api.assert_idle();
 }
 
@@ -251,11 +288,7 @@ async fn a_renamed_job_can_take_its_former_name_to_settle_a_run() {
     let sent = api.receive(&[]).await;
     let run_id = key_of(&sent);
     sent.reply("504 Gateway Timeout").await;
-    let has_failed = async || {
-        let runs = project.site.command(0, &["runs", "--plugin", JOB]);
-        (runs["runs"][0]["outcome"] == "failed").then_some(())
-    };
-    until("the end of the run", BOUND, has_failed).await;
+    await_outcome(&project, "failed").await;
     project.plugin(&["remove", JOB]);
     for name in ["http.renamed", JOB] {
         project.apply(0, &group_of(name, &api), &["--yes", "--prune"]);

@@ -1,5 +1,7 @@
 //! No statement that has or may have committed starts again unasked.
 
+use std::path::{Path, PathBuf};
+
 use super::*;
 
 aedile_tests_support::for_each_database!(
@@ -40,6 +42,35 @@ impl Fixture {
     fn retry(&self, code: i32, request: &str, flags: &[&str]) {
         let command = [&["runs", "retry", request, "--wait=2m"], flags].concat();
         self.project.site.command(code, &command);
+    }
+
+    /// Dumps the metadata, which must be in SQLite.
+    async fn dump(&self) -> PathBuf {
+        self.project.site.command(0, &["backup", "now"]);
+        let dump = self.project.dir.path().join("dump.db");
+        let mut metadata = self.project.site.metadata.raw().await.unwrap();
+        let vacuum = format!("VACUUM INTO '{}'", dump.display());
+        metadata.run(&vacuum).await.unwrap();
+        dump
+    }
+
+    /// Replaces the metadata with an outdated dump, and confirms that.
+    fn load(&self, dump: &Path) {
+        let file = self.project.site.metadata.path().unwrap();
+        for entry in std::fs::read_dir(file.parent().unwrap()).unwrap() {
+            std::fs::remove_file(entry.unwrap().path()).unwrap();
+        }
+        std::fs::copy(dump, file).unwrap();
+        self.project.site.command(0, &["store", "confirm"]);
+    }
+
+    /// Retries the latest run in a pass, which must exit with this code.
+    fn retry_in_pass(&self, code: i32, flags: &[&str]) {
+        let site = &self.project.site;
+        let runs = site.command(0, &["runs", "--plugin", JOB]);
+        let run_id = runs["runs"][0]["run_id"].as_str().unwrap();
+        site.command(0, &[&["runs", "retry", run_id], flags].concat());
+        site.command(code, &["run", "--until-idle"]);
     }
 
     async fn entries(&mut self) -> i64 {
@@ -84,36 +115,32 @@ async fn a_retry_does_not_trust_the_progress_in_an_old_dump() {
     fixture.deploy("autocommit", &[NOTE, BLOCKED, NOTE]);
     fixture.pass(6);
     fixture.unblock().await;
-    let site = &fixture.project.site;
-    let failed = site.command(0, &["runs", "--plugin", JOB]);
-    let run_id = failed["runs"][0]["run_id"].as_str().unwrap();
-    let retry = |code, flags: &[&str]| {
-        site.command(0, &[&["runs", "retry", run_id], flags].concat());
-        site.command(code, &["run", "--until-idle"]);
-    };
-    site.command(0, &["backup", "now"]);
-    let dump = fixture.project.dir.path().join("dump.db");
-    let mut metadata = site.metadata.raw().await.unwrap();
-    let vacuum = format!("VACUUM INTO '{}'", dump.display());
-    metadata.run(&vacuum).await.unwrap();
-    drop(metadata);
-    retry(0, &[]);
+    let dump = fixture.dump().await;
+    fixture.retry_in_pass(0, &[]);
 
-    let file = site.metadata.path().unwrap();
-    for entry in std::fs::read_dir(file.parent().unwrap()).unwrap() {
-        std::fs::remove_file(entry.unwrap().path()).unwrap();
-    }
-    std::fs::copy(dump, file).unwrap();
-    site.command(0, &["store", "confirm"]);
-    fixture
-        .ledger
-        .0
-        .run("DELETE FROM account WHERE id = 2")
-        .await
-        .unwrap();
-    retry(6, &[]);
-    retry(0, &["--done"]);
+    fixture.load(&dump);
+    fixture.unblock().await;
+    fixture.retry_in_pass(6, &[]);
+    fixture.retry_in_pass(0, &["--done"]);
     assert_eq!(fixture.entries().await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_whose_record_is_lost_needs_a_declaration() {
+    for (flag, entries) in [("--done", 1), ("--not-done", 2)] {
+        let mut fixture = Fixture::new(Kind::Sqlite, Kind::Sqlite).await;
+        fixture.deploy("autocommit", &[NOTE]);
+        fixture.project.plugin(&["set", JOB, "--every=1h"]);
+        let dump = fixture.dump().await;
+        fixture.project.site.command(0, &["run", "--until-idle"]);
+
+        fixture.load(&dump);
+        fixture.pass(6);
+        fixture.retry_in_pass(6, &[]);
+        assert_eq!(fixture.entries().await, 1);
+        fixture.retry_in_pass(0, &[flag]);
+        assert_eq!(fixture.entries().await, entries);
+    }
 }
 
 async fn a_temporary_table_lasts_for_an_attempt_but_is_not_rebuilt_after_a_write(kind: Kind) {

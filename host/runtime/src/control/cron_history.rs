@@ -1,4 +1,4 @@
-//! Hands the cron times that are due from a job to its rename.
+//! Since when a job has followed its cron schedule, also under a former name.
 //!
 //! The key `aedile/plugin-cron-heir/NAME` holds a [`Handover`]. It is written before the former job is
 //! removed, so that job may still complete some of those times.
@@ -7,7 +7,7 @@ use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::job_health::due::{CRON_RUNS, open_run_time, recorded};
-use super::{Record, Revision, history, latest_number};
+use super::{Record, Revision, latest_number, revision};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Handover {
@@ -22,6 +22,31 @@ fn key(plugin: &str) -> String {
     format!("aedile/plugin-cron-heir/{plugin}")
 }
 
+/// Revision `newest` and the readable ones before it, newest first. Each has the time at which its
+/// schedule starts.
+pub(crate) fn records(state: &State, plugin: &str, newest: u64) -> impl Iterator<Item = Record> {
+    (1..=newest).rev().map_while(move |number| {
+        let mut revision = revision(state, plugin, number)?.ok()?;
+        revision.record.at_ms = schedule_start(state, plugin, &revision);
+        Some(revision.record)
+    })
+}
+
+/// A canary's schedule is not in force.
+pub(crate) fn is_in_force(record: &Record) -> bool {
+    record.canary == 0 || !record.enabled
+}
+
+/// These [`records`], back to the one that has set or enabled `cron`.
+pub(crate) fn since_set(
+    records: impl Iterator<Item = Record>,
+    cron: Option<&str>,
+) -> impl Iterator<Item = Record> {
+    records.filter(is_in_force).take_while(move |record| {
+        record.enabled && !record.removed && record.schedule.cron.as_deref() == cron
+    })
+}
+
 /// The command that lets `next`, the next revision of `heir`, continue the cron schedule of `former`.
 /// `None` unless both are enabled, and have the same one.
 pub fn inherit_cron_times(
@@ -30,22 +55,13 @@ pub fn inherit_cron_times(
     next: &Record,
     former: &str,
 ) -> Option<Command> {
-    let cron = next.schedule.cron.as_ref().filter(|_| next.enabled)?;
-    let has_it = |Revision { record, .. }: &Revision| {
-        record.enabled && !record.removed && record.schedule.cron.as_ref() == Some(cron)
-    };
-    let newest_first = history(state, former)
-        .into_iter()
-        .rev()
-        .map_while(Result::ok);
-    // A canary's schedule is not in force.
-    let in_force =
-        newest_first.filter(|Revision { record, .. }| record.canary == 0 || !record.enabled);
-    let first = in_force.take_while(has_it).last()?;
+    let cron = next.schedule.cron.as_deref().filter(|_| next.enabled)?;
+    let records = records(state, former, latest_number(state, former));
+    let first = since_set(records, Some(cron)).last()?;
     let handover = Handover {
         revision: latest_number(state, heir) + 1,
         former: former.to_owned(),
-        since: schedule_start(state, former, &first),
+        since: first.at_ms,
     };
     Some(Command::PutKv {
         key: key(heir),
@@ -54,7 +70,7 @@ pub fn inherit_cron_times(
 }
 
 /// The time after which a revision owes its cron times: its own, unless it has inherited earlier ones.
-pub(crate) fn schedule_start(state: &State, plugin: &str, revision: &Revision) -> i64 {
+fn schedule_start(state: &State, plugin: &str, revision: &Revision) -> i64 {
     let stored = state.kv_get(&key(plugin));
     let handover = stored.and_then(|value| serde_json::from_slice::<Handover>(value).ok());
     match handover.filter(|handover| handover.revision == revision.number) {
