@@ -146,7 +146,7 @@ pub mod internal {
     pub use crate::scheduler::status::{Settlement, TickStatus, Work};
 
     // Requested runs and the history.
-    pub use crate::control::cron_history::inherit_cron_times;
+    pub use crate::control::cron_history::{inherit_cron_times, last_in_force};
     pub use crate::control::held::{approved_key, awaits_approval, held_key, put_approval};
     pub use crate::control::lease_history::last_pass_warnings;
     pub use crate::control::new_runs::{force_new_run, run_in_doubt};
@@ -165,7 +165,9 @@ pub mod internal {
 
     // Health and the status of nodes.
     pub use crate::control::cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
-    pub use crate::control::job_health::due::{inherit_last_run, last_begun_time, last_run_time};
+    pub use crate::control::job_health::due::{
+        inherit_last_run, last_begun_time, last_run_time, unrecorded_run_time,
+    };
     pub use crate::control::job_health::facts::{Attempt, RunResult};
     pub use crate::control::job_health::roster::KnownFacts;
     pub use crate::control::job_health::{HealthState, JobHealth};

@@ -183,6 +183,9 @@ pub(crate) fn plan(
         _ => Progress::default(),
     };
     let progress = match (earlier.unknown, declared) {
+        (None, Some(Declaration::Done)) if stored.is_none() && attempt.has_earlier_effects => {
+            return Plan::Finished(earlier, "the run was declared done");
+        }
         (None, Some(Declaration::Done)) => {
             return Plan::Refuse(
                 "no statement has an unknown outcome; retry the run without --done",

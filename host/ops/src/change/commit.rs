@@ -8,8 +8,9 @@ use aedile_runtime::control::{
 };
 use aedile_runtime::internal::applicable_run_limits;
 use aedile_runtime::internal::{
-    KnownFacts, Repetition, Versions, WriteOptions, last_begun_time, last_run_time,
-    reconfigures_effects, record_cancellations, requested_grants, write_revision,
+    KnownFacts, Repetition, Versions, WriteOptions, inherit_last_run, last_begun_time,
+    last_run_time, reconfigures_effects, record_cancellations, requested_grants, write_keys,
+    write_revision,
 };
 
 use crate::change::module_use::Reservation;
@@ -186,6 +187,12 @@ impl Editor<'_> {
         report.previous_run_limits = RunLimits::default();
         report.first_tick = None;
         report.preflight.take_if(|_| !report.needs_preview);
+        // No run may come before this write.
+        if let Some(former) = &report.predecessor
+            && let Some(inherit) = inherit_last_run(&self.log.view().state, self.name, former)
+        {
+            write_keys(self.log, vec![inherit]).await?;
+        }
         if let Some(live) = report.live_draft.take() {
             let mut options = WriteOptions::default();
             options.run_limits = Some(live.run_limits);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_log::Log;
 use aedile_runtime::control::{Action, Revision, missing_grants};
-use aedile_runtime::internal::{KnownFacts, check_storable, last_begun_time, requested_grants};
+use aedile_runtime::internal::{KnownFacts, check_storable, requested_grants};
 use aedile_storage::Store;
 
 use super::check::{check_entry, check_listed};
@@ -119,13 +119,8 @@ impl Drafter<'_> {
         let mut report = upload.outline(&editor)?;
         report.group = self.group.map(str::to_owned);
         editor.describe(&mut report).await;
-        if live.is_none()
-            && !editor.is_idempotent(&report, &report.settings())
-            && let Some(former) = absentees.predecessor(name, &report.record)
-        {
-            let inherited = last_begun_time(&self.log.view().state, former);
-            report.rests_since = report.rests_since.max(inherited);
-            report.predecessor = Some(former.to_owned());
+        if editor.needs_predecessor(&report) {
+            absentees.predecessors.link(&mut report);
         }
 
         let mut kept = grants.kept;

@@ -1,83 +1,20 @@
 //! Recognises a new job that looks like another under a new name. It has no clock or I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aedile_engine::Grant;
 use aedile_runtime::DatabaseAccess;
-use aedile_runtime::control::{self, ModuleRef, Record, missing_grants};
+use aedile_runtime::control::{Record, missing_grants};
 use aedile_runtime::internal::{
-    RunStage, UnfinishedRun, Versions, last_begun_time, module_of, mysql_schema, requested_grants,
-    run_in_doubt,
+    Repetition, RunStage, UnfinishedRun, Versions, last_begun_time, module_of, requested_grants,
+    run_in_doubt, unrecorded_run_time,
 };
 use aedile_state::State;
-use serde_json::{Value, json};
 
 use super::deployed::KnownJob;
 use crate::change::repeats::advice_in_doubt;
+use crate::change::same_work::{Predecessors, likeness, respelled, work_of, works};
 use crate::{Report, format};
-
-/// The settings that say what a built-in job works on. For other modules, all of them do.
-const SUBJECTS: [(&str, &[&str]); 3] = [
-    ("http", &["method", "url", "body"]),
-    ("row-ttl", &["database", "table", "where"]),
-    ("sql", &["database", "statements"]),
-];
-
-/// Equal for jobs that do the same work.
-fn work_of(name: &str, record: &Record) -> String {
-    let subject = SUBJECTS.iter().find(|(job, _)| *job == module_of(name));
-    match (subject, &record.module) {
-        (Some((_, keys)), ModuleRef::Embedded) => likeness(name, record, |key| keys.contains(&key)),
-        _ => likeness(name, record, |_| true),
-    }
-}
-
-/// Equal for jobs of one module that agree in the settings that matter.
-fn likeness(name: &str, record: &Record, matters: impl Fn(&str) -> bool) -> String {
-    let mut config = record.config.clone();
-    config.retain(|key, _| matters(key));
-    config.sort_keys();
-    json!([module_of(name), config]).to_string()
-}
-
-/// Statements without their layout, so that a rename survives reformatting.
-fn without_layout(statements: &Value) -> Value {
-    match statements {
-        Value::String(text) => text
-            .replace(char::is_whitespace, "")
-            .trim_end_matches(';')
-            .into(),
-        Value::Array(items) => items.iter().map(without_layout).collect(),
-        Value::Object(fields) => fields.values().map(without_layout).collect(),
-        other => other.clone(),
-    }
-}
-
-/// A record with one spelling of its `statements`, and of its `schema` and `table`: in lower case, and
-/// without a schema that is usually the default.
-fn respelled(record: &Record, databases: &DatabaseAccess) -> Record {
-    let text = |key| record.config.get(key)?.as_str();
-    let mut respelled = record.clone();
-    if let Some(statements) = respelled.config.get_mut("statements") {
-        *statements = without_layout(statements);
-    }
-    let Some(table) = text("table") else {
-        return respelled;
-    };
-    let (schema, table) = match text("schema") {
-        Some(schema) => (schema, table),
-        None => table.split_once('.').unwrap_or(("", table)),
-    };
-    let default = text("database").and_then(|name| mysql_schema(databases, name));
-    let name = if ["", "public", "main"].contains(&schema) || default.as_deref() == Some(schema) {
-        table.to_owned()
-    } else {
-        format!("{schema}.{table}")
-    };
-    respelled.config.remove("schema");
-    respelled.config["table"] = name.to_lowercase().into();
-    respelled
-}
 
 /// What a job and its rename have in common.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -119,25 +56,6 @@ fn deleting_version(state: &State, name: &str) -> Option<Record> {
     (runs && can_delete(&requested, &record)).then_some(record)
 }
 
-/// The names of the `absent` jobs and of all removed ones, by their work.
-fn predecessors(
-    state: &State,
-    databases: &DatabaseAccess,
-    absent: &[KnownJob],
-) -> BTreeMap<String, Vec<String>> {
-    let is_absent: BTreeSet<&str> = absent.iter().map(|job| job.name.as_str()).collect();
-    let mut by_work = BTreeMap::<_, Vec<_>>::new();
-    for name in control::names(state) {
-        if let Some(Ok(latest)) = control::latest(state, &name)
-            && (latest.record.removed || is_absent.contains(name.as_str()))
-        {
-            let work = work_of(&name, &respelled(&latest.record, databases));
-            by_work.entry(work).or_default().push(name);
-        }
-    }
-    by_work
-}
-
 /// Why `former` must not make way for its rename: it has a run that only it can finish or retry.
 /// Unfinished runs at the `harmless` stages do not count.
 pub(super) fn obstacle_to_rename(
@@ -148,6 +66,11 @@ pub(super) fn obstacle_to_rename(
     let mut unfinished = UnfinishedRun::all(state, former);
     let remedy = match unfinished.find(|run| !harmless.contains(&run.stage)) {
         Some(UnfinishedRun { id, .. }) => format!("run {id} has not ended; wait for that"),
+        None if awaits_leader(state, former) => {
+            "last run may have happened before the metadata lost records; first let a node or a \
+             single pass follow its schedule"
+                .to_owned()
+        }
         None => {
             // A doubt that it has inherited can be settled only under the earlier name.
             let failed = run_in_doubt(state, former).filter(|run| run.plugin == former)?;
@@ -161,15 +84,24 @@ pub(super) fn obstacle_to_rename(
     ))
 }
 
+/// Whether the next leader replays or reports a run whose record may be lost. Under another name, no key
+/// would prevent a repeat.
+fn awaits_leader(state: &State, name: &str) -> bool {
+    let is_enabled = (Versions::of(state, name, None).live).is_some_and(|live| live.record.enabled);
+    unrecorded_run_time(state, name).is_some()
+        && is_enabled
+        && !Repetition::of_live(state, name).is_some_and(Repetition::is_harmless)
+}
+
 /// The jobs that are not in a file.
 pub(super) struct Absentees<'a> {
     state: &'a State,
     databases: &'a DatabaseAccess,
     group: Option<&'a str>,
     prunes: bool,
+    all: &'a [KnownJob],
     by_work: BTreeMap<String, &'a KnownJob>,
-    /// The same and all removed jobs, by their work.
-    predecessors: BTreeMap<String, Vec<String>>,
+    pub(super) predecessors: Predecessors<'a>,
     /// Those that leave the file's group, any of which may have been both renamed and edited.
     by_module: BTreeMap<&'a str, &'a KnownJob>,
     /// Those that would go on deleting, by their identity.
@@ -191,18 +123,22 @@ impl<'a> Absentees<'a> {
             .filter(|job| !job.is_deployed() && job.belongs_to(group));
         for job in pruned.chain(absent.iter().filter(|job| job.is_deployed())) {
             let Some(record) = &job.latest else { continue };
-            by_work.insert(work_of(&job.name, &respelled(record, databases)), job);
+            for work in works(state, databases, &job.name, record) {
+                by_work.insert(work, job);
+            }
             if job.is_deployed() && job.belongs_to(group) {
                 by_module.insert(module_of(&job.name), job);
             }
         }
+        let names = absent.iter().map(|job| job.name.as_str()).collect();
         let mut absentees = Self {
             state,
             databases,
             group,
             prunes,
+            all: absent,
             by_work,
-            predecessors: predecessors(state, databases, absent),
+            predecessors: Predecessors::new(state, databases, &names),
             by_module,
             deleting: BTreeMap::new(),
         };
@@ -231,7 +167,7 @@ impl<'a> Absentees<'a> {
     /// The refusal if the former job is pruned too early. The command waits for a first attempt that is
     /// in progress.
     fn abandoned_run(&self, former: &str) -> Option<String> {
-        let job = self.by_work.values().find(|job| job.name == former)?;
+        let job = self.all.iter().find(|job| job.name == former)?;
         if !job.is_deployed() || self.stays(job) {
             return None;
         }
@@ -256,19 +192,6 @@ impl<'a> Absentees<'a> {
             old.name,
             self.removal(old)
         ))
-    }
-
-    /// The job that last did the work of a new one, if there is any.
-    pub(super) fn predecessor(&self, name: &str, new: &Record) -> Option<&str> {
-        let work = work_of(name, &respelled(new, self.databases));
-        let others = self
-            .predecessors
-            .get(&work)?
-            .iter()
-            .filter(|other| *other != name);
-        others
-            .max_by_key(|other| last_begun_time(self.state, other))
-            .map(String::as_str)
     }
 
     /// Whether a job is still deployed after the file is applied.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_log::internal::{HealthRows, HealthTable};
 use aedile_log::{Log, LogError};
 use aedile_runtime::control::ControlError;
-use aedile_runtime::internal::{KnownFacts, deployment_ranks, inherit_last_run, write_keys};
+use aedile_runtime::internal::{KnownFacts, deployment_ranks};
 use tokio_util::sync::CancellationToken;
 
 use super::draft::JobStep;
@@ -260,15 +260,7 @@ async fn deploy(cluster: &Cluster, log: &Log, job: &mut Job, author: &Author) ->
     let step = std::mem::replace(&mut job.step, JobStep::None);
     let concerns_nodes = !matches!(step, JobStep::Join(_));
     let written = match step {
-        JobStep::Deploy(upload, report) => {
-            // No run may come before this write.
-            if let Some(former) = &report.predecessor
-                && let Some(inherit) = inherit_last_run(&log.view().state, &job.plugin, former)
-            {
-                write_keys(log, vec![inherit]).await?;
-            }
-            upload.install(cluster, &editor, *report).await
-        }
+        JobStep::Deploy(upload, report) => upload.install(cluster, &editor, *report).await,
         JobStep::Disable(report) | JobStep::Join(report) => editor.write(*report).await,
         JobStep::Await(_) | JobStep::None => return Ok(()),
     };

@@ -50,7 +50,7 @@ impl Retry {
         let (tables, history) = (Tables::Log(log), RunHistory::Records(&records));
         let unsettled = UnsettledRun::all(state);
         let named = tables.find(state, wanted).await?;
-        let (plugin, run_id) = identify(history, &unsettled, named.as_ref(), wanted).await?;
+        let (plugin, run_id) = identify(state, history, &unsettled, named.as_ref(), wanted).await?;
         let of_run = RunSearch::Named(run_id.clone());
         let entries = HistoryEntry::all(of_run.read(history, None, usize::MAX).await?);
         let served = entries
@@ -151,6 +151,7 @@ async fn existing(queue: RunQueue<'_>, id: &str) -> Result<Retried, Error> {
 
 /// The plugin and the id of the run that `wanted` stands for. `request` is the one with that id.
 async fn identify(
+    state: &State,
     history: RunHistory<'_>,
     unsettled: &[UnsettledRun],
     request: Option<&RequestedRun>,
@@ -166,6 +167,10 @@ async fn identify(
         |run: &&UnsettledRun| run.run_id == wanted || run.request.as_deref() == Some(wanted);
     if let Some(run) = unsettled.iter().find(is_wanted) {
         return Ok((run.plugin.clone(), run.run_id.clone()));
+    }
+    let mut plugins = control::names(state).into_iter();
+    if let Some(plugin) = plugins.find(|plugin| continuation(state, plugin, wanted).is_some()) {
+        return Ok((plugin, wanted.to_owned()));
     }
     let search = match request {
         Some(RequestedRun {

@@ -53,7 +53,7 @@ async fn renew_id(
     is_alias: bool,
 ) -> Result<Vec<Command>, RuntimeError> {
     let failed = |error: StorageError| RuntimeError::Storage(error.to_string());
-    if facts.pairing.matches() && keeps_id(facts, is_alias) {
+    if chooses_nothing(facts, is_alias) {
         return Ok(Vec::new());
     }
     let stored = match StoreId::read(store).await {
@@ -90,7 +90,10 @@ async fn renew_id(
 }
 
 /// Whether the confirmation chooses nothing new, so that running nodes need not be interrupted.
-fn keeps_id(facts: &Facts, is_alias: bool) -> bool {
+pub(crate) fn chooses_nothing(facts: &Facts, is_alias: bool) -> bool {
+    if !facts.pairing.matches() {
+        return false;
+    }
     let unconfirmed = Facts {
         asker: Asker::Command,
         ..facts.clone()

@@ -37,6 +37,12 @@ pub(crate) fn is_in_force(record: &Record) -> bool {
     record.canary == 0 || !record.enabled
 }
 
+/// The latest revision that is neither a canary nor a removal.
+pub fn last_in_force(state: &State, plugin: &str) -> Option<Record> {
+    let mut records = records(state, plugin, latest_number(state, plugin));
+    records.find(|record| record.canary == 0 && !record.removed)
+}
+
 /// These [`records`], back to the one that has set or enabled `cron`.
 pub(crate) fn since_set(
     records: impl Iterator<Item = Record>,

@@ -37,6 +37,7 @@ pub(crate) mod key_subject;
 pub(crate) mod lease_history;
 pub(crate) mod listings;
 mod local;
+pub(crate) mod losses;
 pub(crate) mod lost_commits;
 pub(crate) mod new_runs;
 pub(crate) mod node_config;

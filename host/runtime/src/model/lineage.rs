@@ -42,9 +42,12 @@ pub struct Lineage {
     /// continued, and new chains get higher numbers, so that it does no harm if they return.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub abandoned_chain: Option<Position>,
-    /// When an operator last kept a database that lacked archived changes, in Unix milliseconds.
+    /// When an operator last kept a database that may have lacked later changes, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub abandoned_at: Option<i64>,
+    /// When an operator confirmed the last restore. Until then, nodes may have used the former database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_confirmed_at: Option<i64>,
     /// Each node's epoch at the last restore, unless the store has been confirmed since.
     pub restored_epochs: Option<BTreeMap<i32, i64>>,
     /// Stored data that no restore may use.

@@ -8,8 +8,7 @@ use serde_json::Value;
 
 use super::last_run;
 use super::policy::attempts::Ending;
-use crate::control::lost_commits::LossRecord;
-use crate::model::lineage::Lineage;
+use crate::control::losses;
 use crate::model::timetable::Cron;
 use crate::source::LoadedPlugin;
 
@@ -25,7 +24,8 @@ pub(super) struct CatchUp {
     /// When the metadata last lost records. A run from before then may have happened.
     lost_until: Option<UnixMillis>,
     /// Whether such a run can be repeated under its id.
-    is_replayable: bool,
+    pub(super) is_replayable: bool,
+    is_idempotent: bool,
 }
 
 impl CatchUp {
@@ -41,12 +41,14 @@ impl CatchUp {
             (Some("http"), _) => !sends_post_or_patch(config),
             _ => true,
         };
-        let matters = is_per_period || !is_replayable;
+        let matters = is_per_period || !loaded.is_idempotent();
+        let lost_until = || latest_plausible(losses::of_scheduled_runs(state), now);
         Self {
             is_per_period,
             deadline: loaded.run_limits.deadline(),
-            lost_until: matters.then(|| last_loss(state, now)).flatten(),
+            lost_until: matters.then(lost_until).flatten(),
             is_replayable,
+            is_idempotent: loaded.is_idempotent(),
         }
     }
 
@@ -55,7 +57,12 @@ impl CatchUp {
         Some(time) <= self.lost_until
     }
 
-    /// Whether such a run must therefore be left to an operator.
+    /// Whether a run with another id could therefore do its work again.
+    pub(super) fn may_have_committed(&self, time: UnixMillis) -> bool {
+        self.may_be_lost(time) && !self.is_idempotent
+    }
+
+    /// Whether such a run must even be left to an operator.
     pub(super) fn is_in_doubt(&self, time: UnixMillis) -> bool {
         self.may_be_lost(time) && !self.is_replayable
     }
@@ -106,12 +113,15 @@ fn sends_post_or_patch(config: &Value) -> bool {
     }
 }
 
-/// The time of the latest restore, loss of commits or confirmation of an outdated database.
+/// The latest [loss of stored records](losses::of_records).
 pub(super) fn last_loss(state: &State, now: UnixMillis) -> Option<UnixMillis> {
-    let lineage = Lineage::of(state);
-    let restores = lineage.restores.iter().map(|restore| restore.time);
-    let losses = LossRecord::all(state).into_iter().map(|loss| loss.at_ms);
-    let times = (restores.chain(lineage.abandoned_at).chain(losses)).map(UnixMillis);
+    latest_plausible(losses::of_records(state), now)
+}
+
+fn latest_plausible(
+    times: impl Iterator<Item = UnixMillis>,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
     times
         .filter(|time| last_run::is_plausible(*time, now))
         .max()
@@ -214,7 +224,7 @@ mod tests {
                 is_per_period,
                 is_replayable,
                 lost_until: Some(ms(25)),
-                deadline: None,
+                ..CatchUp::default()
             };
             assert_eq!(next(rules, 55), expected);
         }

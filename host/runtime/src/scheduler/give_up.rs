@@ -1,5 +1,7 @@
 //! Ends a scheduled run that has failed or was missed, and reports it.
 
+use chrono::DateTime;
+
 use super::open_run::OpenRun;
 use super::policy::Due;
 use super::policy::attempts::Ending;
@@ -9,7 +11,6 @@ use super::waiting::Waiting;
 use crate::backend::Backend as _;
 use crate::control::held::awaits_approval;
 use crate::control::unsettled::retry_advice;
-use crate::model::outcome::RunOutcome;
 use crate::model::run_detail::RunDetail;
 use crate::model::trigger::RunTrigger;
 use crate::source::LoadedPlugin;
@@ -23,7 +24,13 @@ pub(super) async fn give_up(
     let (run, (ending, _)) = (schedule.open_run()?.clone(), schedule.ending(loaded)?);
     let (plugin, run_id, outcome) = (loaded.name(), &run.identity.id, run.attempts.outcome());
     let guards = &runner.leader.tasks.guards;
-    let cause = cause(runner, plugin, &run, ending);
+    let mut cause = cause(runner, plugin, &run, ending);
+    let covered = schedule.covered_times(loaded);
+    if let Some([Some(first), Some(last)]) =
+        covered.map(|times| times.map(|time| DateTime::from_timestamp_millis(time.0)))
+    {
+        cause = format!("{cause} (this entry stands for all cron times from {first} to {last})");
+    }
     let summary = if run.may_have_committed {
         // The command comes first, because notifications shorten a reason.
         format!("{}: {cause}", retry_advice(run_id))
@@ -61,7 +68,13 @@ fn cause(runner: &Runner, plugin: &str, run: &OpenRun, ending: Ending) -> String
         {
             format!("{reason} (it waited for {})", wait.text)
         }
-        _ if run.attempts.outcome() == RunOutcome::Missed => reason.to_owned(),
+        _ if !run.attempts.has_begun()
+            && run.may_have_committed
+            && ending != Ending::Unrecorded =>
+        {
+            format!("{reason}, unless it happened before the metadata lost records")
+        }
+        _ if !run.attempts.has_begun() => reason.to_owned(),
         // An earlier leader may have come to this end, too late to record it.
         Some(error) if !error.contains(reason) => format!("{error}; {reason}"),
         _ if run.may_have_committed => reason.to_owned(),

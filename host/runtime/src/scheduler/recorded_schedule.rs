@@ -147,8 +147,9 @@ impl RecordedSchedule {
         self.verdict = None;
         if let Some(run) = &mut self.run {
             let began = run.last_started().or(run.cron_time());
+            run.may_have_committed |=
+                began.is_some_and(|time| self.catch_up.may_have_committed(time));
             if began.is_some_and(|time| self.catch_up.is_in_doubt(time)) {
-                run.may_have_committed = true;
                 self.verdict = Some(Ending::Unrecorded);
             } else if is_abandoned {
                 self.verdict = Some(Ending::Abandoned);
@@ -253,7 +254,7 @@ impl RecordedSchedule {
             },
         };
         let run = self.run.insert(OpenRun::new(identity, state, loaded));
-        run.may_have_committed = self.catch_up.is_in_doubt(time);
+        run.may_have_committed = self.catch_up.may_have_committed(time);
         self.slot = cron.after(time);
     }
 

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::TickResult;
-use super::catch_up::CatchUp;
+use super::catch_up::{CatchUp, last_loss};
 use super::policy::attempts::Ending;
 use super::policy::{Queue, Trigger, request_attempts};
 use super::request_sweep::FILE_REMOVED;
@@ -545,13 +545,17 @@ fn may_have_run_unrecorded(
     state: &State,
     now: UnixMillis,
 ) -> bool {
-    let catch_up = CatchUp::of(loaded, state, now);
-    if request.is_damaged || !catch_up.is_in_doubt(UnixMillis(request.stored.at_ms)) {
+    let loss = last_loss(state, now);
+    let may_be_lost = |time| Some(UnixMillis(time)) <= loss;
+    if request.is_damaged
+        || !may_be_lost(request.stored.at_ms)
+        || CatchUp::of(loaded, state, now).is_replayable
+    {
         return false;
     }
     let run = request.progress.run.as_ref();
     match run.and_then(|run| RunMark::find(state, loaded.name(), &run.id)) {
-        Some(mark) if !catch_up.may_be_lost(UnixMillis(mark.at)) => false,
+        Some(mark) if !may_be_lost(mark.at) => false,
         Some(mark) if mark.has_effect => true,
         _ => !request.progress.restored,
     }

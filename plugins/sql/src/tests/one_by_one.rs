@@ -159,6 +159,20 @@ fn an_outdated_mark_needs_a_declaration_for_the_rest_of_the_run() {
 }
 
 #[test]
+fn a_run_with_unmarked_effects_can_be_declared_done_in_any_mode() {
+    for mode in ["transaction", "repeat"] {
+        for has_earlier_effects in [false, true] {
+            let mut host = live_host();
+            host.current_attempt.has_earlier_effects = has_earlier_effects;
+            retry(&mut host, "retry", Some(Declaration::Done));
+            let config = json!({"statements": ["UPDATE a"], "mode": mode});
+            let (result, started) = attempt(&mut host, config);
+            assert_eq!((started.len(), result.is_ok()), (0, has_earlier_effects));
+        }
+    }
+}
+
+#[test]
 fn a_run_without_its_mark_needs_a_declaration() {
     for (declared, statements, succeeds) in [
         (None, 0, false),

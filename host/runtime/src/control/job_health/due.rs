@@ -5,11 +5,12 @@ use aedile_clock::UnixMillis;
 use aedile_state::{Command, State};
 
 use super::facts::Facts;
+use crate::control::cron_history::{is_in_force, records, since_set};
 use crate::control::pass_run::PassRun;
 use crate::control::read::{is_removed_since, numbers};
 use crate::control::repetition::Repetition;
 use crate::control::resumable::{OpenRunSummary, open_run_key};
-use crate::control::{Record, Schedule, latest_number, revision};
+use crate::control::{Record, Schedule, latest_number, losses, revision};
 use crate::model::timetable::next_cron_runs;
 
 /// Key prefix of the last runs on an interval, and on any schedule if the job is not idempotent. A
@@ -99,10 +100,24 @@ pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
     recorded(state, INTERVAL_RUNS, name).max(by_cron)
 }
 
-/// The same for a job that is being replaced, whose unfinished run counts too.
+/// The same for a job that is being replaced, whose unfinished or unrecorded run counts too.
 pub fn last_begun_time(state: &State, name: &str) -> Option<i64> {
     let unfinished = open_run_time(state, name).max(PassRun::time(state, name));
-    last_run_time(state, name).max(unfinished)
+    (last_run_time(state, name).max(unfinished)).max(unrecorded_run_time(state, name))
+}
+
+/// When the metadata last lost records, if a scheduled run was due by then and no leader has ended it.
+pub fn unrecorded_run_time(state: &State, name: &str) -> Option<i64> {
+    let loss = losses::of_scheduled_runs(state).max()?.0;
+    let records = records(state, name, latest_number(state, name));
+    let mut before = records.skip_while(|record| record.at_ms > loss || !is_in_force(record));
+    let mut live = before.next().filter(|live| live.enabled && !live.removed)?;
+    let first = since_set(before, live.schedule.cron.as_deref()).last();
+    live.at_ms = first.map_or(live.at_ms, |first| first.at_ms);
+    live.schedule.jitter_ms = None;
+    let last_run = last_recorded_run(state, name);
+    let due = first_run(&live, last_run, last_run_time(state, name))?;
+    (due <= loss).then_some(loss)
 }
 
 /// The scheduled time of the job's unfinished run.

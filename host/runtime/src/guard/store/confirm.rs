@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::evidence::storage_error;
 use super::verdict::{Evidence, Finding, sizes_contradict};
-use crate::admission::confirm::{make_original, review};
+use crate::admission::confirm::{chooses_nothing, make_original, review};
 use crate::archive::chain::Chain;
 use crate::archive::head::Head;
 use crate::archive::{ArchiveError, fork_record};
@@ -118,12 +118,14 @@ pub async fn confirm_store(
         lost: lost_ranges(&live),
     });
     let last_unissued = unissued.values().copied().max();
+    // An old dump can lack runs that no backup has either.
+    let may_be_copy = (facts.as_ref()).is_some_and(|facts| !chooses_nothing(facts, request.alias));
     let (mut decisions, superseded) = supersede_archive(
         log,
         store,
         &after.state,
-        inventory.last_write,
-        last_unissued,
+        (inventory.last_write, last_unissued),
+        may_be_copy,
     )
     .await?;
     decisions.push(record.replace());
@@ -161,8 +163,8 @@ async fn supersede_archive(
     log: &Log,
     store: &Store,
     state: &State,
-    last_write: i64,
-    last_unissued: Option<i64>,
+    (last_write, last_unissued): (i64, Option<i64>),
+    may_be_copy: bool,
 ) -> Result<(Vec<Command>, Option<String>), RuntimeError> {
     let head = match Head::read(store, &Tailed(log.clone(), CATCH_UP)).await {
         Ok(head) => head,
@@ -179,7 +181,12 @@ async fn supersede_archive(
     lineage.restored_epochs = None;
     if has_diverged {
         lineage.abandoned_chain = head.known_end(state);
-        lineage.abandoned_at = Some(log.database_now().await.map_err(RuntimeError::Log)?.0);
+    }
+    let now = log.database_now().await.map_err(RuntimeError::Log)?.0;
+    if is_pending(state) {
+        lineage.restore_confirmed_at = Some(now);
+    } else if has_diverged || may_be_copy {
+        lineage.abandoned_at = Some(now);
     }
     // Without a chain, `restore --chain` could not undo this.
     if (has_diverged || last_unissued.is_some()) && !head.chains.is_empty() {

@@ -130,7 +130,8 @@ impl Ending {
             }
             Self::Unrecorded => {
                 "the run may have happened before the metadata was restored or lost commits, and it \
-                 has no key that would prevent a repeat, so check the data"
+                 has no key that would prevent a repeat; check the data, and add --done if it has \
+                 happened, or else --not-done"
             }
             Self::Abandoned => "the run had not ended when the job was removed or put on demand",
         }

@@ -27,36 +27,31 @@ impl RecordedSchedule {
             return Some(self.boot());
         }
         let now = self.read_clock().await?;
-        self.open_run_in_doubt(loaded, last, now);
+        self.open_lost_run(loaded, last, now);
         let rests_since = last.filter(|_| self.run.is_none());
         let end = rests_since.and_then(|last| self.interval_end(loaded, last, now));
         Some(end.unwrap_or(self.boot()))
     }
 
-    /// Opens the run after `last` only to give it up, if it may have happened before the metadata lost
-    /// records, and its id would not prevent a repeat.
-    fn open_run_in_doubt(
-        &mut self,
-        loaded: &LoadedPlugin,
-        last: Option<UnixMillis>,
-        now: UnixMillis,
-    ) {
+    /// Opens the run after `last` if it may have happened before the metadata lost records. It is given
+    /// up unless its id prevents a repeat.
+    fn open_lost_run(&mut self, loaded: &LoadedPlugin, last: Option<UnixMillis>, now: UnixMillis) {
         let state = &self.guards.backend.latest().state;
         self.catch_up = CatchUp::of(loaded, state, now);
         let due = match last.zip(loaded.timetable.interval()) {
             Some((last, interval)) => Some(later(last, interval)),
             None => deploy_time(state, loaded),
         };
-        let Some(due) = due.filter(|due| self.catch_up.is_in_doubt(*due)) else {
+        let Some(due) = due.filter(|due| self.catch_up.may_have_committed(*due)) else {
             return;
         };
-        let identity = RunIdentity {
-            scheduled_at: Some(due.0),
-            ..self.next_identity(loaded)
-        };
-        let run = self.run.insert(OpenRun::new(identity, state, loaded));
+        let mut run = OpenRun::new(self.next_identity(loaded), state, loaded);
         run.may_have_committed = true;
-        self.verdict = Some(Ending::Unrecorded);
+        if self.catch_up.is_in_doubt(due) {
+            run.identity.scheduled_at = Some(due.0);
+            self.verdict = Some(Ending::Unrecorded);
+        }
+        self.run = Some(run);
     }
 
     /// The identity of the next run on an interval. A run that is replayed after a restore gets its

@@ -39,6 +39,16 @@ impl RecordedSchedule {
         self.catch_up.is_per_period
     }
 
+    /// The first and the last cron time, if the run stands for several and has not begun.
+    pub(crate) fn covered_times(&self, loaded: &LoadedPlugin) -> Option<[UnixMillis; 2]> {
+        let Timetable::Cron(cron) = &loaded.timetable else {
+            return None;
+        };
+        let run = self.run.as_ref().filter(|run| !run.has_begun())?;
+        let (first, last) = (cron.after(self.done?)?, run.cron_time()?);
+        (first < last).then_some([first, last])
+    }
+
     /// The end of the delay before the run's next attempt.
     pub(crate) fn retry_at(&self) -> Option<BootInstant> {
         self.retry_at

@@ -36,7 +36,7 @@ fn is_left_in_doubt(run: &PassRun, loaded: &LoadedPlugin, state: &State, now: Un
     }
     let can_commit = loaded.can_commit() || was_granted_writes(state, plugin);
     may_have_acted(state, plugin, Some(&run.identity.id), can_commit)
-        || CatchUp::of(loaded, state, now).is_in_doubt(UnixMillis(run.began))
+        || CatchUp::of(loaded, state, now).may_have_committed(UnixMillis(run.began))
 }
 
 impl Runner {

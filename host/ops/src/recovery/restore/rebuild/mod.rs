@@ -455,6 +455,7 @@ impl Rebuild<'_> {
             abandoned_chain: abandoned_chain.max(missing_chain),
             // This restore is a later loss.
             abandoned_at: None,
+            restore_confirmed_at: None,
             restored_epochs: Some(node_epochs(self.repair.state())),
             excluded: self.evidence.excluded.clone(),
             rehearsal: self.request.rehearsal,
