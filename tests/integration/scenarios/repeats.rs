@@ -174,6 +174,28 @@ fn a_disable_keeps_a_run_that_was_due_but_adds_none() {
 }
 
 #[test]
+fn a_missed_entry_names_the_cron_times_that_it_stands_for() {
+    let mut cluster = Cluster::new(Base, 4);
+    cluster.write(
+        "hourly.toml",
+        "schedule = { cron = '30 * * * *', deadline = '1m' }",
+    );
+    deploy(
+        &mut cluster,
+        &module("1.0.0", 0),
+        "--settings DIR/hourly.toml",
+    );
+    // The simulation starts at 08:00.
+    cluster.advance(secs(3 * 3600));
+    cluster.aedile(6, "run --until-idle");
+    let summaries = history(&mut cluster, "job", "summary");
+    assert_eq!(summaries.len(), 1);
+    for time in ["08:30:00", "10:30:00"] {
+        assert!(summaries[0].to_string().contains(time), "{summaries:?}");
+    }
+}
+
+#[test]
 fn a_request_has_the_attempts_of_a_job_that_is_not_idempotent() {
     for (flags, attempts, least_seconds) in [
         (&format!("{NEVER} --attempts 3")[..], 3, 90),

@@ -9,7 +9,7 @@ use aedile_runtime::internal::{
     KnownFacts, Repetition, RetriedRun, RunStage, UnfinishedRun, force_new_run, is_plugin_name,
     requested_grants, run_in_doubt, submit_run, waiting_runs, write_keys,
 };
-use aedile_runtime::{PluginSettings, RunLimits};
+use aedile_runtime::{DatabaseAccess, PluginSettings, RunLimits};
 
 use crate::change::nodes::LiveNodes;
 use crate::change::report::{VersionRole, added_destructive};
@@ -80,6 +80,7 @@ impl<'a> Editor<'a> {
     pub async fn apply(&self, edit: &Edit) -> Result<Report, Error> {
         let mut report = self.draft_edit(edit)?;
         self.describe(&mut report).await;
+        self.follow_removed_job(&DatabaseAccess::default(), &mut report);
         older_nodes::add_to_written(self.log, self.write(report).await).await
     }
 

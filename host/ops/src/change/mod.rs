@@ -29,14 +29,11 @@ pub(crate) mod unconfigured;
 pub(crate) mod validate;
 pub(crate) mod version_settings;
 
-use std::collections::BTreeSet;
-
 use aedile_log::Log;
 use aedile_runtime::control::Record;
 
 use crate::change::deploy::Upload;
 use crate::change::difference::dropped_keys;
-use crate::change::same_work::Predecessors;
 use crate::connection::Connection;
 use crate::inspect::listing::Listing;
 use crate::standalone::admission::notices::{Effect, notice};
@@ -82,10 +79,7 @@ impl Step {
             editor.check_name_is_free().await?;
         }
         editor.describe(&mut report).await;
-        if editor.needs_predecessor(&report) {
-            let state = &editor.log.view().state;
-            Predecessors::new(state, &cluster.databases, &BTreeSet::new()).link(&mut report);
-        }
+        editor.follow_removed_job(&cluster.databases, &mut report);
         report.listing = Listing::of(&editor.log.view().state);
         if let Some(record) = editor.reconfigured(&report) {
             report.needs_preview = true;

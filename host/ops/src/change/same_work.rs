@@ -138,4 +138,11 @@ impl Editor<'_> {
             && !report.record.removed
             && !self.is_idempotent(report, &report.settings())
     }
+
+    /// Lets such a draft follow the removed job that last did its work.
+    pub(crate) fn follow_removed_job(&self, databases: &DatabaseAccess, report: &mut Report) {
+        if self.needs_predecessor(report) {
+            Predecessors::new(&self.log.view().state, databases, &BTreeSet::new()).link(report);
+        }
+    }
 }

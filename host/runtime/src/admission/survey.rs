@@ -14,7 +14,7 @@ use super::contents::{Contents, LastBackup, last_backup};
 use super::facts::{Asker, Continuity, Facts, Sighting};
 use super::id::{Pairing, StoreId, has_original};
 use super::judge::judge;
-use super::occupancy::{Database, Pulse};
+use super::occupancy::{Database, Occupancy, Pulse};
 use super::presence::{EXPIRY, LeaseProgress, OVERDUE, Phase, Presence, REFRESH};
 use crate::archive::ArchiveError;
 use crate::archive::head::Head;
@@ -120,7 +120,7 @@ impl<'a> Survey<'a> {
         self.credited_age = REFRESH;
         loop {
             let facts = self.look(asker.clone(), Depth::Replay).await?;
-            let is_open = facts.as_ref().is_some_and(|facts| judge(facts).is_open());
+            let is_open = facts.as_ref().is_some_and(needs_another_look);
             if !is_open || deadline.is_some_and(|deadline| clock.boot() >= deadline) {
                 return Ok(facts);
             }
@@ -372,4 +372,10 @@ pub(super) async fn noted_divergence(
         }
     }
     Ok(None)
+}
+
+/// A recent dump has the rows of running nodes, so a confirmation waits to see them write.
+fn needs_another_look(facts: &Facts) -> bool {
+    let is_confirmation = matches!(facts.asker, Asker::Confirmation) && !facts.is_pending;
+    judge(facts).is_open() || (is_confirmation && facts.occupancy == Occupancy::Apparent)
 }

@@ -24,13 +24,8 @@ pub(super) async fn give_up(
     let (run, (ending, _)) = (schedule.open_run()?.clone(), schedule.ending(loaded)?);
     let (plugin, run_id, outcome) = (loaded.name(), &run.identity.id, run.attempts.outcome());
     let guards = &runner.leader.tasks.guards;
-    let mut cause = cause(runner, plugin, &run, ending);
-    let covered = schedule.covered_times(loaded);
-    if let Some([Some(first), Some(last)]) =
-        covered.map(|times| times.map(|time| DateTime::from_timestamp_millis(time.0)))
-    {
-        cause = format!("{cause} (this entry stands for all cron times from {first} to {last})");
-    }
+    let times = covered_times(schedule, loaded).unwrap_or_default();
+    let cause = cause(runner, plugin, &run, ending) + &times;
     let summary = if run.may_have_committed {
         // The command comes first, because notifications shorten a reason.
         format!("{}: {cause}", retry_advice(run_id))
@@ -59,8 +54,18 @@ pub(super) async fn give_up(
     Some((summary, due))
 }
 
+/// What to add if one entry stands for several cron times.
+fn covered_times(schedule: &RecordedSchedule, loaded: &LoadedPlugin) -> Option<String> {
+    let (first, last) = schedule.covered_times(loaded)?;
+    let first = DateTime::from_timestamp_millis(first.0)?;
+    let last = DateTime::from_timestamp_millis(last.0)?;
+    Some(format!(
+        " (this entry stands for all cron times from {first} to {last})"
+    ))
+}
+
 fn cause(runner: &Runner, plugin: &str, run: &OpenRun, ending: Ending) -> String {
-    let reason = ending.reason();
+    let (reason, is_missed) = (ending.reason(), !run.attempts.has_begun());
     let error = runner.leader.stats.run_ended(plugin);
     match error.or_else(|| runner.health.last_error(Some(&run.identity.id))) {
         _ if let Some(Waiting { wait, .. }) = &runner.waiting
@@ -68,13 +73,10 @@ fn cause(runner: &Runner, plugin: &str, run: &OpenRun, ending: Ending) -> String
         {
             format!("{reason} (it waited for {})", wait.text)
         }
-        _ if !run.attempts.has_begun()
-            && run.may_have_committed
-            && ending != Ending::Unrecorded =>
-        {
+        _ if is_missed && run.may_have_committed && ending != Ending::Unrecorded => {
             format!("{reason}, unless it happened before the metadata lost records")
         }
-        _ if !run.attempts.has_begun() => reason.to_owned(),
+        _ if is_missed => reason.to_owned(),
         // An earlier leader may have come to this end, too late to record it.
         Some(error) if !error.contains(reason) => format!("{error}; {reason}"),
         _ if run.may_have_committed => reason.to_owned(),

@@ -56,6 +56,8 @@ struct PluginTask {
     backoff: BackoffWatch,
     /// Whether the dialect was unconfirmed in the last view.
     awaits_dialect: bool,
+    /// Whether the database was a pending restore in the last view.
+    is_pending: bool,
     /// The state of the database clock when the schedule last followed it.
     clock_standing: (Option<ClockJump>, u64),
     /// Whether this node has tried the latest revision since the task began.
@@ -92,6 +94,7 @@ pub(super) async fn run_plugin(
         clock_standing: backend.clock_guard.standing(&backend.latest().state),
         backoff: BackoffWatch::new(term.clone(), name.clone()),
         awaits_dialect: false,
+        is_pending: false,
         has_caught_up: false,
         term: term.clone(),
         name,
@@ -154,6 +157,7 @@ impl PluginTask {
                 return Some(());
             }
             self.follow_dialect(policy, loaded);
+            self.follow_restore(policy, loaded);
             self.follow_clock(policy, loaded).await;
             let backend = self.term.backend();
             if let Some(time) = decisions.as_mut().and_then(|watch| watch.due(backend)) {
@@ -281,6 +285,18 @@ impl PluginTask {
         }
     }
 
+    /// Judges the due run again once a restore is put to use, because the former database may have had it.
+    fn follow_restore(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+        let is_pending = lineage::is_pending(&self.term.backend().latest().state);
+        let was_pending = std::mem::replace(&mut self.is_pending, is_pending);
+        if was_pending && !is_pending && !loaded.is_idempotent() {
+            policy.set_due(Due::Recheck {
+                at: self.term.clock.boot(),
+                run: None,
+            });
+        }
+    }
+
     /// Finds the next run again once a jump of the database clock has begun, ended or been accepted.
     async fn follow_clock(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
         let backend = self.term.backend();
@@ -307,7 +323,7 @@ impl PluginTask {
             || !self.has_caught_up
             || is_withdrawn(&view.state, &self.name, loaded.revision);
         // A restored database refuses every effect until it is in use, which would waste the attempts.
-        let is_held = loaded.run_limits.attempts.is_some() && lineage::is_pending(&view.state);
+        let is_held = loaded.run_limits.attempts.is_some() && self.is_pending;
         drop(view);
         let queue = if stopped {
             self.runner.interrupt().await;

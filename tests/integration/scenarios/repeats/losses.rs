@@ -6,18 +6,22 @@ use aedile_tests_sim::script::Site;
 use aedile_tests_sim::world::Server;
 
 use super::*;
-use crate::cluster::key;
+use crate::cluster::{Process, key};
 
 const POST: &str = "http.bill";
 const ORIGIN: &str = "--http-allow http.*=http://127.0.0.1:8099";
 
 /// A standalone cluster that backs up only on request, so that it carries on after a failover.
-fn standalone() -> Cluster {
+fn standalone() -> (Cluster, Process) {
     let mut cluster = Cluster::stopped(plan(Base));
-    cluster.leading("anna", &format!("--standalone {ORIGIN}"));
+    let node = lead(&mut cluster);
     cluster.aedile(0, "plugin set backup --on-demand --wait");
     cluster.aedile(0, "plugin run backup --wait");
-    cluster
+    (cluster, node)
+}
+
+fn lead(cluster: &mut Cluster) -> Process {
+    cluster.leading("anna", &format!("--standalone {ORIGIN}"))
 }
 
 /// Fails over to a standby that lacks the job's second run on an interval of five minutes. Returns that
@@ -36,7 +40,7 @@ fn lose_second_run(cluster: &mut Cluster, job: &str) -> Value {
 
 #[test]
 fn a_lost_run_on_an_interval_is_replayed_under_its_id() {
-    let mut cluster = standalone();
+    let (mut cluster, _) = standalone();
     deploy(&mut cluster, &module("1.0.0", 0), "--every 5m");
     let lost = lose_second_run(&mut cluster, "job");
     assert_eq!(history(&mut cluster, "job", "run_id")[1], lost);
@@ -58,7 +62,7 @@ fn deploy_post(cluster: &mut Cluster, schedule: &str) {
 
 #[test]
 fn a_lost_post_on_an_interval_is_not_sent_again() {
-    let mut cluster = standalone();
+    let (mut cluster, _) = standalone();
     deploy_post(&mut cluster, "--every 5m");
     let lost = lose_second_run(&mut cluster, POST);
     assert_eq!(history(&mut cluster, POST, "outcome"), ["done", "missed"]);
@@ -128,25 +132,60 @@ fn a_confirmed_old_dump_sends_no_post_again() {
 
 #[test]
 fn a_post_from_the_former_database_after_a_restore_is_not_sent_again() {
-    let mut cluster = Cluster::stopped(plan(Base));
-    let flags = format!("--standalone {ORIGIN}");
-    let anna = cluster.leading("anna", &flags);
-    cluster.aedile(0, "plugin set backup --on-demand --wait");
-    let schedule = daily_in(&cluster, 30);
+    for starts_first in [false, true] {
+        let (mut cluster, anna) = standalone();
+        let schedule = daily_in(&cluster, 30);
+        deploy_post(&mut cluster, &schedule);
+        cluster.aedile(0, "plugin run backup --wait");
+        cluster.use_database(Site::Second);
+        cluster.aedile(0, "restore --yes");
+        cluster.use_database(Site::First);
+        cluster.advance(secs(40));
+        assert_eq!(history(&mut cluster, POST, "outcome"), ["done"]);
+        cluster.crash(anna.machine);
+
+        cluster.use_database(Site::Second);
+        if starts_first {
+            cluster.node("bert", ORIGIN);
+        }
+        cluster.aedile(0, "store confirm");
+        if !starts_first {
+            lead(&mut cluster);
+        }
+        cluster.advance(secs(120));
+        assert_eq!(history(&mut cluster, POST, "outcome"), ["missed"]);
+    }
+}
+
+#[test]
+fn a_recent_dump_is_not_mistaken_for_the_database_of_running_nodes() {
+    let (mut cluster, anna) = standalone();
+    let schedule = daily_in(&cluster, 5);
     deploy_post(&mut cluster, &schedule);
-    cluster.aedile(0, "plugin run backup --wait");
-    cluster.use_database(Site::Second);
-    cluster.aedile(0, "restore --yes");
-    cluster.use_database(Site::First);
-    cluster.advance(secs(40));
+    let dump = cluster.dump();
+    cluster.advance(secs(7));
     assert_eq!(history(&mut cluster, POST, "outcome"), ["done"]);
     cluster.crash(anna.machine);
 
-    cluster.use_database(Site::Second);
+    cluster.load(&dump);
     cluster.aedile(0, "store confirm");
-    cluster.leading("anna", &flags);
+    lead(&mut cluster);
     cluster.advance(secs(30));
-    assert_eq!(history(&mut cluster, POST, "outcome"), ["missed"]);
+    assert_eq!(
+        history(&mut cluster, POST, "outcome").pop().unwrap(),
+        "missed"
+    );
+}
+
+#[test]
+fn confirming_the_database_of_running_nodes_puts_no_run_in_doubt() {
+    let (mut cluster, _) = standalone();
+    cluster.aedile(0, "lease freeze");
+    deploy_post(&mut cluster, "--every 1h");
+    cluster.aedile(0, "store confirm");
+    cluster.aedile(0, "lease unfreeze");
+    cluster.advance(secs(30));
+    assert_eq!(history(&mut cluster, POST, "outcome"), ["done"]);
 }
 
 #[test]

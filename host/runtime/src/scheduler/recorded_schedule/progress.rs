@@ -40,13 +40,13 @@ impl RecordedSchedule {
     }
 
     /// The first and the last cron time, if the run stands for several and has not begun.
-    pub(crate) fn covered_times(&self, loaded: &LoadedPlugin) -> Option<[UnixMillis; 2]> {
+    pub(crate) fn covered_times(&self, loaded: &LoadedPlugin) -> Option<(UnixMillis, UnixMillis)> {
         let Timetable::Cron(cron) = &loaded.timetable else {
             return None;
         };
         let run = self.run.as_ref().filter(|run| !run.has_begun())?;
         let (first, last) = (cron.after(self.done?)?, run.cron_time()?);
-        (first < last).then_some([first, last])
+        (first < last).then_some((first, last))
     }
 
     /// The end of the delay before the run's next attempt.
