@@ -87,9 +87,8 @@ pub(super) fn obstacle_to_rename(
 /// Whether the next leader replays or reports a run whose record may be lost. Under another name, no key
 /// would prevent a repeat.
 fn awaits_leader(state: &State, name: &str) -> bool {
-    let is_enabled = (Versions::of(state, name, None).live).is_some_and(|live| live.record.enabled);
     unrecorded_run_time(state, name).is_some()
-        && is_enabled
+        && (Versions::of(state, name, None).live).is_some_and(|live| live.record.enabled)
         && !Repetition::of_live(state, name).is_some_and(Repetition::is_harmless)
 }
 

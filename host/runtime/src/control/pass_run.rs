@@ -38,11 +38,6 @@ impl PassRun {
         serde_json::from_slice(state.kv_get(&key(plugin))?).ok()
     }
 
-    /// When the plugin's recorded run began.
-    pub(crate) fn time(state: &State, plugin: &str) -> Option<i64> {
-        Some(Self::read(state, plugin)?.began)
-    }
-
     /// The command that stores it, unless an earlier tick has done so.
     pub(crate) fn announce(&self, state: &State, plugin: &str) -> Option<Command> {
         let key = key(plugin);

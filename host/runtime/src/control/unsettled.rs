@@ -6,8 +6,9 @@
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
-use super::job_health::due::{advance_last_run, last_recorded_run, last_runner, open_run_time};
-use super::pass_run::PassRun;
+use super::job_health::due::{
+    advance_last_run, last_recorded_run, last_runner, unfinished_run_time,
+};
 use super::resumable::{RunOrigin, RunStage, UnfinishedRun};
 use super::{RequestedRun, latest, latest_number};
 use crate::model::run_id::RunIdentity;
@@ -154,7 +155,7 @@ impl UnsettledRun {
             id: run.id,
             scheduled_at: None,
         };
-        let began = open_run_time(state, plugin).max(PassRun::time(state, plugin))?;
+        let began = unfinished_run_time(state, plugin)?;
         Some(Self::new(
             state,
             plugin,

@@ -14,7 +14,6 @@ use crate::backend::Backend;
 use crate::control::Record;
 use crate::control::cron_history::{is_in_force, records, since_set};
 use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
-
 use crate::guard::Guards;
 use crate::model::elapsed;
 use crate::model::report::Problem;

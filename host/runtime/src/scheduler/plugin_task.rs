@@ -56,7 +56,7 @@ struct PluginTask {
     backoff: BackoffWatch,
     /// Whether the dialect was unconfirmed in the last view.
     awaits_dialect: bool,
-    /// Whether the database was a pending restore in the last view.
+    /// Whether the database was a pending restore in the last view, if that affects the plugin.
     is_pending: bool,
     /// The state of the database clock when the schedule last followed it.
     clock_standing: (Option<ClockJump>, u64),
@@ -287,7 +287,8 @@ impl PluginTask {
 
     /// Judges the due run again once a restore is put to use, because the former database may have had it.
     fn follow_restore(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        let is_pending = lineage::is_pending(&self.term.backend().latest().state);
+        let matters = !loaded.is_idempotent() || loaded.run_limits.attempts.is_some();
+        let is_pending = matters && lineage::is_pending(&self.term.backend().latest().state);
         let was_pending = std::mem::replace(&mut self.is_pending, is_pending);
         if was_pending && !is_pending && !loaded.is_idempotent() {
             policy.set_due(Due::Recheck {

@@ -545,12 +545,12 @@ fn may_have_run_unrecorded(
     state: &State,
     now: UnixMillis,
 ) -> bool {
+    if request.is_damaged || CatchUp::of(loaded, state, now).is_replayable {
+        return false;
+    }
     let loss = last_loss(state, now);
     let may_be_lost = |time| Some(UnixMillis(time)) <= loss;
-    if request.is_damaged
-        || !may_be_lost(request.stored.at_ms)
-        || CatchUp::of(loaded, state, now).is_replayable
-    {
+    if !may_be_lost(request.stored.at_ms) {
         return false;
     }
     let run = request.progress.run.as_ref();

@@ -131,6 +131,24 @@ fn a_confirmed_old_dump_sends_no_post_again() {
 }
 
 #[test]
+fn beside_picomq_a_confirmed_dump_that_lacks_a_backup_sends_no_post_again() {
+    let pass = format!("run --until-idle {ORIGIN}");
+    let mut cluster = Cluster::new(Base, 4);
+    deploy_post(&mut cluster, "--every 1h");
+    let dump = cluster.dump();
+    cluster.aedile(0, &pass);
+    assert_eq!(history(&mut cluster, POST, "outcome"), ["done"]);
+    cluster.aedile(0, "backup now");
+    let picomq = cluster.picomq();
+    cluster.crash(picomq);
+
+    cluster.load(&dump);
+    cluster.aedile(0, "store confirm");
+    cluster.aedile(6, &pass);
+    assert_eq!(history(&mut cluster, POST, "outcome"), ["missed"]);
+}
+
+#[test]
 fn a_post_from_the_former_database_after_a_restore_is_not_sent_again() {
     for starts_first in [false, true] {
         let (mut cluster, anna) = standalone();

@@ -102,7 +102,7 @@ pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
 
 /// The same for a job that is being replaced, whose unfinished or unrecorded run counts too.
 pub fn last_begun_time(state: &State, name: &str) -> Option<i64> {
-    let unfinished = open_run_time(state, name).max(PassRun::time(state, name));
+    let unfinished = unfinished_run_time(state, name);
     (last_run_time(state, name).max(unfinished)).max(unrecorded_run_time(state, name))
 }
 
@@ -118,6 +118,11 @@ pub fn unrecorded_run_time(state: &State, name: &str) -> Option<i64> {
     let last_run = last_recorded_run(state, name);
     let due = first_run(&live, last_run, last_run_time(state, name))?;
     (due <= loss).then_some(loss)
+}
+
+/// The time of the unfinished run of the job's schedule, or of a pass.
+pub(crate) fn unfinished_run_time(state: &State, name: &str) -> Option<i64> {
+    open_run_time(state, name).max(PassRun::read(state, name).map(|run| run.began))
 }
 
 /// The scheduled time of the job's unfinished run.

@@ -127,7 +127,7 @@ pub struct RequestedRun {
 }
 
 impl RequestedRun {
-    /// The run that has served it. `None` if it had no tick, or an earlier release has ended it.
+    /// The run that has served it, if its record names one.
     pub(crate) fn identity(&self) -> Option<RunIdentity> {
         Some(RunIdentity {
             id: self.run_id.clone()?,

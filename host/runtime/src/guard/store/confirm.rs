@@ -109,10 +109,11 @@ pub async fn confirm_store(
         record.locations.push(location);
     }
     let highest = unissued.keys().next_back();
+    let now = log.database_now().await.map_err(RuntimeError::Log)?.0;
     record.confirmation = Some(Confirmation {
         who: request.who,
         why: request.why,
-        at_ms: log.database_now().await.map_err(RuntimeError::Log)?.0,
+        at_ms: now,
         unissued_below: highest.map_or(0, |id| id.0.saturating_add(1)),
         unissued_until_ms: unissued.values().copied().max().unwrap_or(0),
         lost: lost_ranges(&live),
@@ -124,8 +125,10 @@ pub async fn confirm_store(
         log,
         store,
         &after.state,
-        (inventory.last_write, last_unissued),
+        inventory.last_write,
+        last_unissued,
         may_be_copy,
+        now,
     )
     .await?;
     decisions.push(record.replace());
@@ -158,13 +161,15 @@ pub async fn confirm_store(
 }
 
 /// The commands by which this database's history replaces the archived one and a pending restore ends,
-/// and the chain that is given up. The times are those of the newest key and unissued object.
+/// and the chain that is given up. The last two writes are those of any key and of an unissued object.
 async fn supersede_archive(
     log: &Log,
     store: &Store,
     state: &State,
-    (last_write, last_unissued): (i64, Option<i64>),
+    last_write: i64,
+    last_unissued: Option<i64>,
     may_be_copy: bool,
+    now: i64,
 ) -> Result<(Vec<Command>, Option<String>), RuntimeError> {
     let head = match Head::read(store, &Tailed(log.clone(), CATCH_UP)).await {
         Ok(head) => head,
@@ -182,7 +187,6 @@ async fn supersede_archive(
     if has_diverged {
         lineage.abandoned_chain = head.known_end(state);
     }
-    let now = log.database_now().await.map_err(RuntimeError::Log)?.0;
     if is_pending(state) {
         lineage.restore_confirmed_at = Some(now);
     } else if has_diverged || may_be_copy {
