@@ -12,7 +12,11 @@ fn daily_entry(cluster: &Cluster, seconds: i64) -> String {
 
 /// Makes this instance the only job of its group.
 fn apply(cluster: &mut Cluster, code: u8, name: &str, schedule: &str) {
-    let file = cluster.module(&module("1.0.0", 0)).replace("DIR/", "");
+    apply_module(cluster, code, name, schedule, &module("1.0.0", 0));
+}
+
+fn apply_module(cluster: &mut Cluster, code: u8, name: &str, schedule: &str, module: &Module) {
+    let file = cluster.module(module).replace("DIR/", "");
     let entry = format!(
         "group = 'g'\n[[job]]\nname = 'job.{name}'\nmodule = '{file}'\n\
          grants = ['commands.put-kv', 'http.send']\n{schedule}"
@@ -161,4 +165,20 @@ fn a_run_that_may_be_lost_is_not_replayed_under_another_name() {
         let replayed = Vec::from_iter((!is_removed).then_some("job.a"));
         assert_eq!(jobs_that_ran(&cluster), replayed);
     }
+}
+
+#[test]
+fn an_idle_job_on_a_short_interval_can_be_renamed_after_a_loss() {
+    let source = r#"(memory (export "memory") 4)
+(func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (i32.const 1024))"#;
+    let idle = Module::of("job", "1.0.0", &["commands.put-kv", "http.send"], source);
+    let schedule = "schedule.interval = '20s'";
+    let mut cluster = Cluster::stopped(plan(Base));
+    cluster.aedile(0, "run --until-idle --standalone");
+    apply_module(&mut cluster, 0, "a", schedule, &idle);
+    cluster.aedile(0, "store confirm");
+    apply_module(&mut cluster, 2, "b", schedule, &idle);
+    cluster.leading("anna", "");
+    cluster.advance(secs(30));
+    apply_module(&mut cluster, 0, "b", schedule, &idle);
 }

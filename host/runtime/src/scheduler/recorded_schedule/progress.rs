@@ -180,6 +180,7 @@ impl RecordedSchedule {
             let is_worth_recording = (loaded.timetable.interval()).is_none_or(|interval| {
                 self.stored.is_some()
                     || loaded.run_limits.can_end_run()
+                    || self.is_first_after_loss(loaded)
                     || last_run::is_worth_recording(interval, ticked)
             });
             let last = started.filter(|_| is_worth_recording);
@@ -198,6 +199,13 @@ impl RecordedSchedule {
         {
             self.report_interruption(loaded, attempt).await;
         }
+    }
+
+    /// Whether no run is recorded since the metadata lost records. A rename waits for one.
+    fn is_first_after_loss(&self, loaded: &LoadedPlugin) -> bool {
+        let state = &self.guards.backend.latest().state;
+        let time = last_run::read_any(state, loaded.name()).map_or_default(|(time, _)| time);
+        self.catch_up.may_have_committed(time)
     }
 
     /// Whether a tick has completed a run from which an interval counts. A retry moves no schedule, and
