@@ -11,7 +11,7 @@ use aedile_log::internal::RunHistory;
 use aedile_log::{LogError, RunRecord};
 use aedile_ops::internal::RunSearch;
 use aedile_runtime::Observer;
-use aedile_runtime::runs::name;
+use aedile_runtime::runs::{is_interim, name};
 use tokio::sync::Semaphore;
 
 use crate::cluster_cache::{ClusterCache, MAX_RUNS};
@@ -141,7 +141,11 @@ impl RunSearches {
         let (mut known, after, expires) = match self.earlier(search, limit) {
             Some(answer) if now < answer.fresh_until => return Ok(answer.runs),
             Some(answer) if now < answer.expires && answer.reloads == cache.reloads => {
-                (answer.runs, answer.settled.min(settled), answer.expires)
+                // An interim row may have been replaced.
+                let interim = answer.runs.iter().filter(|run| is_interim(run));
+                let unchanged = interim.map(|run| Some(run.id - 1));
+                let after = unchanged.fold(answer.settled.min(settled), Ord::min);
+                (answer.runs, after, answer.expires)
             }
             _ => (Vec::new(), None, now + LIFETIME),
         };

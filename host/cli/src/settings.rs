@@ -442,7 +442,7 @@ settings! {
         "Declare that the statement or request of unknown outcome has taken effect",
         "";
     NOT_DONE = "not-done", "AEDILE_NOT_DONE", None, file: false, secret: false,
-        "Declare that the statement of unknown outcome has not taken effect, so that it runs again",
+        "Declare that the statement or request of unknown outcome has not taken effect, so that it runs again",
         "";
     INPUT = "input", "AEDILE_INPUT", Some("JSON"), file: false, secret: false,
         "Value for this run, which needs the grant run.input",

@@ -47,7 +47,7 @@ pub mod wit {
         AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
     };
     pub use super::generated::aedile::maintenance::run::{
-        AttemptInfo, Declaration, Info as RunInfo, OperatorRetry, Trigger as RunTrigger,
+        AttemptInfo, Declaration, Info as RunInfo, OperatorRetry, RunTotals, Trigger as RunTrigger,
     };
     pub use super::generated::aedile::maintenance::sql::{
         Column as SqlColumn, ResultSet as SqlResultSet, SqlError, SqlErrorKind, Start as SqlStart,

@@ -132,6 +132,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
     row("run.current",                  Access::Free,        Effects::No,  WrongTime::Safe),
     row("run.current-trigger",          Access::Free,        Effects::No,  WrongTime::Safe),
     row("run.attempt",                  Access::Free,        Effects::No,  WrongTime::Safe),
+    row("run.totals",                   Access::Free,        Effects::No,  WrongTime::Safe),
+    row("run.pause",                    Access::Free,        Effects::No,  WrongTime::Safe),
     row("records.read",                 Access::Function,    Effects::No,  WrongTime::Risky),
     row("records.append",               Access::Scoped,      Effects::Yes, WrongTime::Risky),
     row("records.create",   Access::SameAs("records.append"), Effects::Yes, WrongTime::Risky),

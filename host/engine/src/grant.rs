@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use crate::functions::{self, Access, Effects, FUNCTIONS, Function, WrongTime};
 
 /// Permission to import all of `state` or `metrics`, or one function of another interface.
-/// `job`, `logging`, `run.current`, `run.current-trigger` and `run.attempt` need no grant.
+/// `job`, `logging` and all of `run` except `run.input` need no grant.
 ///
 /// An operator limits `records.append` to stream names, as in `records.append:/orders`. Such a text
 /// parses as the grant, and [`Grant::scope`] returns its prefix.

@@ -10,8 +10,8 @@ use crate::wit::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level,
     Mark, NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage,
-    Request, Reservation, Response, RunInfo, RunTrigger, SqlError, SqlErrorKind, Stored, Stream,
-    StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
+    Request, Reservation, Response, RunInfo, RunTotals, RunTrigger, SqlError, SqlErrorKind, Stored,
+    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
     Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
@@ -364,6 +364,19 @@ pub trait Host: Any + Send {
             is_stopping: false,
         }
     }
+
+    /// `run.totals`. By default, every tick is its run's first.
+    fn run_totals(&mut self) -> RunTotals {
+        RunTotals {
+            done: 0,
+            failed: 0,
+            changed_rows: 0,
+            at_least: false,
+        }
+    }
+
+    /// `run.pause`, with a sanitised reason. By default, the tick's report alone decides what follows.
+    fn pause(&mut self, _reason: &str) {}
 
     /// `streams.readable`.
     fn readable_streams(

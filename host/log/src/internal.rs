@@ -16,7 +16,7 @@ pub use crate::health::{HealthRow, HealthRows, HealthTable, health_rows, health_
 pub use crate::history::index::{IndexState, index_history};
 pub use crate::history::query::{Condition, HistoryQuery, RowKind};
 pub use crate::history::read::RunHistory;
-pub use crate::history::writer::record_runs;
+pub use crate::history::writer::{delete_runs, record_runs};
 pub use crate::losses::{
     Loss, LossTest, append_witness, for_term, is_void, mark_settled, pinned, reloads,
     survive_losses, unsettled_loss, until_void,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 /// These two keep the records of 1,000 jobs within the default `kv-bytes`.
 pub(crate) const MAX_PENDING: usize = 20;
 const MAX_REASON_BYTES: usize = 300;
+const MAX_ADVICE_BYTES: usize = MAX_REASON_BYTES / 2;
 
 /// By job. One that has had no event has no record.
 pub(crate) type Records = BTreeMap<String, Record>;
@@ -112,7 +113,7 @@ impl Record {
             kind,
             number: self.events,
             since,
-            reason: one_line(reason, MAX_REASON_BYTES),
+            reason: shorten(reason),
         });
     }
 
@@ -126,9 +127,22 @@ impl Record {
     }
 }
 
+/// The start of a reason, and its last clause if that is advice with a command.
+fn shorten(reason: &str) -> String {
+    let is_advice = |clause: &str| clause.contains("`aedile ") && clause.len() <= MAX_ADVICE_BYTES;
+    match reason.rsplit_once("; ") {
+        Some((cause, advice)) if is_advice(advice) => {
+            let advice = one_line(advice, MAX_ADVICE_BYTES);
+            let room = MAX_REASON_BYTES - "; ".len() - advice.len();
+            format!("{}; {advice}", one_line(cause, room))
+        }
+        _ => one_line(reason, MAX_REASON_BYTES),
+    }
+}
+
 /// The id in the host's advice. `health.jobs` has no field for it.
 fn run_to_retry(reason: &str) -> Option<&str> {
     const ID_DIGITS: usize = 32;
-    let (_, rest) = reason.split_once("`aedile runs retry ")?;
+    let (_, rest) = reason.rsplit_once("`aedile runs retry ")?;
     rest.get(..ID_DIGITS)
 }

@@ -13,14 +13,17 @@ use crate::{Config, Failed, count, execute_all};
 
 const PROGRESS_KEY: &str = "batches";
 
-/// A tick starts no batch after this time, so that its progress reaches the history.
+/// A tick starts no batch after this time, so that its progress is recorded.
 const TICK_LENGTH: Duration = Duration::from_secs(10);
 
-/// The batches of a run's earlier ticks. Losing it only postpones the limit.
-#[derive(Debug, Serialize, Deserialize)]
+/// What a run's earlier ticks have done. Losing it only postpones the limit, and lowers the count.
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Progress {
     run: String,
+    /// Those that count for `max-batches`.
     batches: u64,
+    #[serde(default)]
+    rows: u64,
 }
 
 /// Why a tick starts no further batch.
@@ -72,16 +75,15 @@ pub(crate) fn until_unchanged(
 ) -> Result<Report, Failed> {
     let run = current.id.clone();
     let stored = host.get_json::<Progress>(PROGRESS_KEY).ok().flatten();
-    let earlier = stored
-        .filter(|progress| progress.run == run)
-        .map_or(0, |progress| progress.batches);
+    let earlier = (stored.filter(|progress| progress.run == run)).unwrap_or_default();
+    let totals = host.run_totals();
     // Every batch gets at least three quarters of the wall limit.
     let wall = host.wall_left();
     let reserve = wall - TICK_LENGTH.min(wall / 4);
 
     let database = sql::database(&config.database);
     let mut rests = Rests::new(host, database);
-    let (mut batches, mut rows) = (0_u64, 0);
+    let (mut batches, mut rows) = (0_u64, earlier.rows);
     let end = loop {
         let stopwatch = Stopwatch::start(host);
         let batch = database.transaction(host, |transaction| {
@@ -94,7 +96,7 @@ pub(crate) fn until_unchanged(
             Ok(0) => break End::Unchanged,
             Ok(changed) => (batches, rows) = (batches + 1, rows + changed),
         }
-        if earlier.saturating_add(batches) > config.max_batches() {
+        if earlier.batches.saturating_add(batches) > config.max_batches() {
             break End::Limit;
         }
         let took = stopwatch.elapsed(host);
@@ -106,8 +108,17 @@ pub(crate) fn until_unchanged(
         }
     };
 
-    let summary = match Count::of(config).describe(rows) {
-        Some(rows) => format!("changed {rows} in {}", count(batches, "batch", "batches")),
+    let all_batches = totals.done.max(earlier.batches).saturating_add(batches);
+    let accuracy = if totals.at_least {
+        Count::LowerBound
+    } else {
+        Count::of(config)
+    };
+    let summary = match accuracy.describe(rows) {
+        Some(rows) => format!("changed {rows} in {}", count(all_batches, "batch", "batches")),
+        None if totals.at_least => {
+            "found no row to change; an interrupted attempt may have changed some".to_owned()
+        }
         None => {
             "ran 1 batch, and did not repeat it: the database reported no changed rows".to_owned()
         }
@@ -123,7 +134,7 @@ pub(crate) fn until_unchanged(
         End::Failed(error) => return Err(error.into()),
         End::Limit => {
             // Without `attempts`, this run is tried again, and must not fail at once.
-            host.set_json(PROGRESS_KEY, &Progress { run, batches: 0 })?;
+            host.set_json(PROGRESS_KEY, &Progress { run, batches: 0, rows })?;
             return Err(Failure::Reject(format!(
                 "the statements still change rows after {} batches; make sure that they skip the \
                  rows that are done, or raise `max-batches`",
@@ -133,8 +144,8 @@ pub(crate) fn until_unchanged(
         }
     };
     if more {
-        let batches = earlier.saturating_add(batches);
-        host.set_json(PROGRESS_KEY, &Progress { run, batches })?;
+        let batches = earlier.batches.saturating_add(batches);
+        host.set_json(PROGRESS_KEY, &Progress { run, batches, rows })?;
     }
     Ok(Report {
         summary,

@@ -17,9 +17,9 @@ use crate::{
     DeleteOutcome, ErrorKind, Exchanged, Extent, Failure, HostError, HttpOptions, JobHealth,
     KvEntry, Level, LogIndex, Mark, NewRecord, NewRecords, Node, NodeId, NodeStatus, Object,
     ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
-    RunInfo, RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
-    StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage,
-    Version, VersionPage, json, sql,
+    RunInfo, RunTotals, RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
+    StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload,
+    UploadPage, Version, VersionPage, json, sql,
 };
 
 /// The start of a run's first attempt, for a job that is not idempotent.
@@ -29,6 +29,14 @@ pub(crate) const FIRST_ATTEMPT: AttemptInfo = AttemptInfo {
     has_earlier_effects: false,
     has_sent: false,
     is_stopping: false,
+};
+
+/// The totals before a run's first tick.
+pub(crate) const NO_TOTALS: RunTotals = RunTotals {
+    done: 0,
+    failed: 0,
+    changed_rows: 0,
+    at_least: false,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -75,6 +83,14 @@ pub trait Job {
     fn current_attempt(&self) -> AttemptInfo {
         FIRST_ATTEMPT
     }
+    /// What the run's earlier ticks have done. The summary of a tick that reads this must describe the
+    /// whole run, because the host then adds no totals to it. Needs Aedile 0.2.0.
+    fn run_totals(&self) -> RunTotals {
+        NO_TOTALS
+    }
+    /// Says that the run must wait, and why. Return a report next. The tick is then neither a success
+    /// nor a failure, and another continues the run after 1 to 15 s. Needs Aedile 0.2.0.
+    fn pause(&self, _reason: &str) {}
     /// The current value of a secret that the node lists for this plugin. A dry run gets
     /// `dry-run-secret-NAME`. Needs the grant `secrets.get`, and Aedile 0.1.4.
     ///

@@ -11,7 +11,7 @@ use crate::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, LogIndex,
     Mark, NewRecord, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
-    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTrigger, Stored,
+    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTotals, RunTrigger, Stored,
     Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject,
     StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, sql,
 };
@@ -38,6 +38,12 @@ impl Job for Imports {
     }
     fn current_attempt(&self) -> AttemptInfo {
         run::attempt()
+    }
+    fn run_totals(&self) -> RunTotals {
+        run::totals()
+    }
+    fn pause(&self, reason: &str) {
+        run::pause(reason);
     }
     fn secret(&self, name: &str) -> Result<String, CallError> {
         secrets::get(name)

@@ -88,7 +88,7 @@ pub use bindings::aedile::maintenance::records::{
     AppendError, NewRecord, RecordHeader, RecordPage, StreamRecord,
 };
 pub use bindings::aedile::maintenance::run::{
-    AttemptInfo, Declaration, Info as RunInfo, OperatorRetry, Trigger as RunTrigger,
+    AttemptInfo, Declaration, Info as RunInfo, OperatorRetry, RunTotals, Trigger as RunTrigger,
 };
 pub use bindings::aedile::maintenance::state::{
     Counts, KvEntry, Mark, Node, Object, ObjectKind, Reservation, Stream, StreamCursor,

@@ -75,11 +75,6 @@ async function checkRunPage() {
   await has('#sql pre', 'DELETE FROM `<img src=x>`');
   await shoot('run');
 
-  // A clipped row keeps the warning.
-  const advised = 'a run may have taken effect, so settle it with `aedile runs retry 1`: cause';
-  const reordered = await page.evaluate(async (text) => (await import('/assets/health.js')).causeFirst(text), advised);
-  assert.match(reordered, /^may have taken effect: cause; settle/);
-
   // A mark of an older version has only its time.
   const { jobs } = await (await page.request.get(`${new URL('/api/v1/jobs?search=totals', page.url())}`)).json();
   await visit('#/plugins/sql.totals/runs/1');

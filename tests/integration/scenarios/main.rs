@@ -33,6 +33,7 @@ mod plugin_state;
 mod previews;
 mod repeats;
 mod requested;
+mod results;
 mod retries;
 mod rollbacks;
 mod run_ids;

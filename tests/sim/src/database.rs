@@ -173,6 +173,14 @@ impl Database {
         Ok(())
     }
 
+    pub(crate) fn delete_runs(&mut self, ids: &[i64]) -> Result<u64, Failure> {
+        if self.read_only {
+            return Err(Failure::ReadOnly);
+        }
+        let deleted = self.runs.extract_if(.., |run| ids.contains(&run.id));
+        Ok(deleted.count() as u64)
+    }
+
     pub(crate) fn delete_health(&mut self, plugin: &str, serial: i64) -> Result<(), Failure> {
         if self.read_only {
             return Err(Failure::ReadOnly);
@@ -338,7 +346,7 @@ impl Database {
                 Reply::Done
             }
             Statement::Run(run) => {
-                let id = self.runs.len() as i64 + 1;
+                let id = self.runs.last().map_or(0, |last| last.id) + 1;
                 self.runs.push(RunRecord { id, ..run.clone() });
                 Reply::Done
             }

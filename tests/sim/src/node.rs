@@ -256,6 +256,12 @@ impl aedile_log::simulation::Database for LogLink {
         written.unwrap_or(Err(Failure::Lost))
     }
 
+    async fn delete_runs(&self, ids: Vec<i64>) -> Result<u64, Failure> {
+        let write = move |world: &mut World| world.database.delete_runs(&ids);
+        let written = self.0.caller().ask(Server::Database, write).await;
+        written.unwrap_or(Err(Failure::Lost))
+    }
+
     async fn health(&self) -> Result<Vec<HealthRow>, Failure> {
         let read = |world: &mut World| world.database.health.values().cloned().collect();
         let rows = self.0.caller().ask(Server::Database, read).await;

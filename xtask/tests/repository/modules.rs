@@ -158,7 +158,7 @@ fn every_module_carries_its_manifest_and_imports_just_what_it_asks_for() {
                 Some(("sql", "dialect")) => "sql.query",
                 Some(("sql", "begin" | "commit" | "rollback" | "autocommit")) => "sql.execute",
                 Some(("http", "exchange")) => "http.send",
-                Some(("run", "current-trigger" | "attempt")) => "run.current",
+                Some(("run", "current-trigger" | "attempt" | "totals" | "pause")) => "run.current",
                 _ => import,
             })
             .filter(|grant| !matches!(*grant, "job" | "logging" | "run.current"))

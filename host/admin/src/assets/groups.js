@@ -12,6 +12,7 @@
  * @property {number} ended
  * @property {string} outcome
  * @property {string} summary
+ * @property {{done: number, failed: number, changed_rows: number, at_least: boolean} | null} totals
  * @property {string | null} trigger
  * @property {boolean} routine
  * @property {boolean} failed

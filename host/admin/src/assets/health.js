@@ -101,12 +101,6 @@ export function describeRun(run) {
 }
 
 /**
- * The host puts its advice first, because a notification cuts a long reason. Only its warning stays there.
- * @param {string} reason
- */
-export const causeFirst = (reason) => reason.replace(/^a run (may have (?:committed|taken effect)), so ([^:]*): (.*)$/s, '$1: $3; $2');
-
-/**
  * The address of a run's page. A run without an id is known by its start.
  * @param {string} plugin
  * @param {{run_id?: string | null, started: number}} run

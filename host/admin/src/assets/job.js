@@ -1,7 +1,7 @@
 // One job's row, in the list and at the top of its page.
 
 import { h } from './dom.js';
-import { causeFirst, healthChip, needsAttention, strip } from './health.js';
+import { healthChip, needsAttention, strip } from './health.js';
 import { canaryNote } from './rollout.js';
 import { ago, dayAndTime, moment, nearestSecond, span } from './text.js';
 
@@ -65,7 +65,7 @@ export const columnTitles = () => h('div', { class: 'job titles', 'aria-hidden':
  */
 export function jobRow(job, { report, now, buttons, notice }) {
   const latest = job.last_attempt ? job.last_attempt.summary || job.last_attempt.outcome : 'no run yet';
-  const reason = needsAttention(job) && job.reason && causeFirst(job.reason);
+  const reason = needsAttention(job) && job.reason;
   const canary = report && canaryNote(report.wanted);
   return h('div', { class: `job ${job.state}`, key: 'job' },
     h('div', { class: 'health' }, healthChip(job.state),

@@ -2,7 +2,7 @@
 
 import { h } from './dom.js';
 import { attemptsOf, isVerdict, joinAttempts } from './groups.js';
-import { OUTCOMES, causeFirst, describeRun, runLink } from './health.js';
+import { OUTCOMES, describeRun, runLink } from './health.js';
 import { chip, fact } from './parts.js';
 import { bytes, clock, count, moment, number, span } from './text.js';
 
@@ -42,6 +42,9 @@ const tallied = (tally) => Object.entries(tally).map(([word, times]) => `${numbe
 
 /** @type {(name: string, tally?: Tally) => unknown} */
 const tallyFact = (name, tally = {}) => Object.keys(tally).length > 0 && fact(name, tallied(tally));
+
+/** @type {(name: string, totals: Entry['totals'], field: 'done' | 'changed_rows') => unknown} */
+const totalsFact = (name, totals, field) => totals && totals[field] > 0 && fact(name, `${totals.at_least ? 'at least ' : ''}${number(totals[field])}`);
 
 /**
  * Of an older entry only the answers are known.
@@ -97,6 +100,12 @@ function attempt(entry, run, context) {
 const canRetry = (run) => isVerdict(run) || (run.failed && run.trigger === 'request');
 
 /**
+ * Names the button instead of the command that it stands for.
+ * @param {string} summary
+ */
+const withButton = (summary) => summary.replace(/`aedile runs retry [\w.-]+`/, 'Retry');
+
+/**
  * What an operator must know before a retry, as far as these details of the run's entries show it.
  * @param {Record<string, any>[]} details
  * @param {number | null | undefined} current The job's revision.
@@ -123,7 +132,7 @@ export function runDetails(run, context) {
   const { trigger } = entries[entries.length - 1];
   const { retry } = context;
   return h('div', { class: 'more' },
-    run.summary && h('p', { class: run.failed ? 'summary bad' : 'summary' }, causeFirst(run.summary)),
+    run.summary && h('p', { class: run.failed ? 'summary bad' : 'summary' }, retry && canRetry(run) ? withButton(run.summary) : run.summary),
     changed && h('p', { class: 'notice warn' }, changed),
     id && canRetry(run) && (retry
       ? h('p', null, h('button', { onclick: () => retry(id, [keyless, changed].filter((text) => typeof text === 'string')) }, 'Retry'))
@@ -133,6 +142,8 @@ export function runDetails(run, context) {
       id && fact('Run id', h('a', { href: runLink(run.plugin, run) }, id)),
       fact('Started', moment(run.started)),
       fact('Duration', span(attempts.reduce((sum, entry) => sum + entry.ended - entry.started, 0))),
+      totalsFact('Items done', run.totals, 'done'),
+      totalsFact('Rows changed', run.totals, 'changed_rows'),
       fact('Attempts', number(attemptsOf(run)))),
     attempts.length > 0 && h('ol', { class: 'attempts', 'aria-label': 'Attempts, newest first' },
       shown.map((entry) => attempt(entry, run, context)),

@@ -2,7 +2,6 @@
 
 import { h } from './dom.js';
 import { attemptsOf, groupRuns, groupSummary, joinAttempts } from './groups.js';
-import { causeFirst } from './health.js';
 import { chip } from './parts.js';
 import { outcomeOf, runDetails } from './run.js';
 import { freed } from './storage.js';
@@ -57,7 +56,7 @@ function runRow(run, context) {
   const isOpen = context.open.has(run.run);
   return h('li', { key: run.run, class: run.failed ? 'run failed' : 'run' },
     h('button', { class: 'row', 'aria-expanded': `${isOpen}`, onclick: () => context.toggle(run.run) },
-      cells([run], causeFirst(run.summary), context.now)),
+      cells([run], run.summary, context.now)),
     isOpen && runDetails(run, context));
 }
 
@@ -69,7 +68,7 @@ function groupRow({ key, runs }, context) {
   const { label, text } = groupSummary(runs);
   const period = `over ${span(runs[0].ended - runs[runs.length - 1].started)}`;
   const summary = runs[0].failed
-    ? [causeFirst(text), h('span', { class: 'when' }, ` (${period})`)]
+    ? [text, h('span', { class: 'when' }, ` (${period})`)]
     : [h('span', { class: 'when' }, `${period}${label && `, ${label}: `}`), text];
   return h('li', { key, class: runs[0].failed ? 'run group failed' : 'run group' },
     h('button', { class: 'row', 'aria-expanded': `${isOpen}`, onclick: () => context.toggle(key, runs) }, cells(runs, summary, context.now)),

@@ -352,7 +352,7 @@ fn print_remaining(outcome: &Outcome, stopped: &[String], disputed: u64) {
     }
     for plugin in stopped {
         output::line(&format!(
-            "plugin {plugin} may have work left; it ticks again only if it reports `more`"
+            "plugin {plugin} may have work left for the next pass; its warning says why"
         ));
     }
     let Outcome::LeftOver {

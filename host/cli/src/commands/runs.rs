@@ -271,6 +271,9 @@ fn print_one(run: &RunRecord, now: i64, listing: &Listing) {
     {
         output::line(&format!("reclaimed {}", format::reclaimed(&reclaimed)));
     }
+    if let Some(totals) = detail.totals.filter(|totals| totals.has_work()) {
+        output::line(&format!("whole run {}", totals.describe()));
+    }
     if detail.changed_rows > 0 {
         output::line(&format!(
             "changed   {}",

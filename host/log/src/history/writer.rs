@@ -135,6 +135,18 @@ pub async fn record_runs(log: &Log, records: Vec<RunRecord>) -> Result<(), LogEr
         .await
 }
 
+/// Deletes rows of the history by their ids.
+///
+/// # Errors
+/// The database fails.
+pub async fn delete_runs(log: &Log, ids: &[i64]) -> Result<(), LogError> {
+    let records = log.records();
+    for batch in ids.chunks(DELETE_BATCH) {
+        records.store.history().delete(batch).await?;
+    }
+    Ok(())
+}
+
 /// Adds a row and prunes its name, without a task.
 pub(crate) async fn write_directly(
     store: &dyn HistoryStore,

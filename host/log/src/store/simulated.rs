@@ -183,6 +183,12 @@ pub trait Database: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Deletes the runs with these ids, and returns how many existed.
+    #[doc(hidden)]
+    async fn delete_runs(&self, _ids: Vec<i64>) -> Result<u64, Failure> {
+        Ok(0)
+    }
+
     /// Reads the jobs' health. By default none is kept.
     #[doc(hidden)]
     async fn health(&self) -> Result<Vec<HealthRow>, Failure> {

@@ -58,6 +58,7 @@ fn halted_run(state: &State, plugin: &str, now: i64) -> Option<String> {
 pub(crate) fn recently_unsettled(state: &State, doubt: Doubt, now: i64) -> Option<String> {
     let mut runs = UnsettledRun::all(state);
     runs.retain(|run| run.doubt == doubt && now.saturating_sub(run.since) < REPORTED_MS);
+    runs.retain(|run| run.needs_operator(state));
     let name = |run: UnsettledRun| {
         let scheduled = || format!("{} of {}", run.run_id, run.plugin);
         run.request.clone().unwrap_or_else(scheduled)

@@ -12,6 +12,7 @@ use aedile_runtime::internal::{
 };
 use aedile_runtime::runs::{self, Run};
 use aedile_state::State;
+use serde_json::json;
 
 use super::POLL_INTERVAL;
 use super::retry::Retry;
@@ -321,7 +322,7 @@ impl<'a> RunQueue<'a> {
             ended: UnixMillis(last.ended),
             outcome: last.outcome,
             summary: last.summary,
-            detail: serde_json::json!({}),
+            detail: (last.totals).map_or_else(|| json!({}), |totals| json!({ "totals": totals })),
         })
     }
 }

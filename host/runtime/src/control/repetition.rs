@@ -55,6 +55,11 @@ impl Repetition {
     }
 }
 
+/// Whether the log shows that the job's live version says `idempotent`.
+pub(crate) fn is_idempotent(state: &State, name: &str) -> bool {
+    Repetition::of_live(state, name).is_some_and(Repetition::is_promised)
+}
+
 /// Whether the latest revision with the module of `record` says that its manifest has `idempotent`.
 pub(super) fn is_stored(state: &State, name: &str, record: &Record) -> bool {
     #[derive(Deserialize)]

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::pass_run::PassRun;
 use super::read::was_granted_writes;
-use super::repetition::Repetition;
+use super::repetition::is_idempotent;
 use super::requested::queue::{self, Pending};
 use super::run_mark::may_have_acted;
 use crate::model::run_id::RunIdentity;
@@ -115,7 +115,7 @@ impl UnfinishedRun {
         stage: RunStage,
     ) -> impl Iterator<Item = Self> + 'a {
         let may_have_acted = move |run: &Self| {
-            !Repetition::of_live(state, plugin).is_some_and(Repetition::is_promised)
+            !is_idempotent(state, plugin)
                 && may_have_acted(
                     state,
                     plugin,

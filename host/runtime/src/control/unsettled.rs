@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::job_health::due::{
     advance_last_run, last_recorded_run, last_runner, unfinished_run_time,
 };
+use super::repetition::is_idempotent;
 use super::resumable::{RunOrigin, RunStage, UnfinishedRun};
 use super::{RequestedRun, latest, latest_number};
 use crate::model::run_id::RunIdentity;
@@ -54,7 +55,8 @@ pub struct UnsettledRun {
     pub revision: u64,
 }
 
-/// The advice for a run that may have committed. The `notify` job searches for the command in it.
+/// The advice for a run that may have committed, which follows the cause. The `notify` job searches for
+/// the command in it.
 pub fn retry_advice(run_id: &str) -> String {
     format!("a run may have taken effect, so settle it with `aedile runs retry {run_id}`")
 }
@@ -124,10 +126,17 @@ impl UnsettledRun {
         runs
     }
 
+    /// Whether an operator must see to it. A later run of an idempotent job does no harm, and makes up
+    /// for anything but an omitted period.
+    pub fn needs_operator(&self, state: &State) -> bool {
+        self.doubt == Doubt::Omitted || !is_idempotent(state, &self.plugin)
+    }
+
     /// The plugin's latest run that has failed, but may have committed.
     pub fn latest_failure(state: &State, plugin: &str) -> Option<Self> {
         let mut runs = stored(state, &key(plugin, "")).into_iter();
         runs.rfind(|run| run.doubt == Doubt::MayHaveCommitted)
+            .filter(|run| run.needs_operator(state))
     }
 
     /// The same, unless the schedule has since moved on. A new run would repeat its work. Until a

@@ -43,6 +43,8 @@ pub enum WaitKind {
     Key,
     /// The verification of the metadata against the store.
     Store,
+    /// The end of a pause that the job has asked for.
+    Pause,
 }
 
 /// What a run waits for.
@@ -84,6 +86,7 @@ pub(super) fn of_plugin(
             WaitCause::Connection => WaitKind::Connection,
             WaitCause::Key => WaitKind::Key,
             WaitCause::Store | WaitCause::Address => WaitKind::Store,
+            WaitCause::Pause => WaitKind::Pause,
         };
         return Some(reason(kind, text));
     }
@@ -102,6 +105,10 @@ pub(super) fn of_request(
     plugin: Option<&ClusterPlugin>,
     leases: &[LeaseStatus],
 ) -> Option<WaitReason> {
+    if request.state == RunState::Running {
+        let reason = plugin?.waits_for.clone();
+        return reason.filter(|reason| reason.kind == WaitKind::Pause);
+    }
     if request.suspended {
         let text = format!(
             "an operator, because it may have run before the restore: aedile runs resume {0}, or \

@@ -33,9 +33,9 @@ use aedile_engine::wit::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
     NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
-    Reservation, Response, RunInfo, RunTrigger, SqlError, Stored, Stream, StreamAt, StreamCursor,
-    StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage,
+    Reservation, Response, RunInfo, RunTotals, RunTrigger, SqlError, Stored, Stream, StreamAt,
+    StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
+    Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Grant, Host, Randomness, Reply, SqlReply, SqlRequest};
 use aedile_log::View;
@@ -546,6 +546,14 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     fn current_attempt(&mut self) -> AttemptInfo {
         self.attempt()
+    }
+
+    fn run_totals(&mut self) -> RunTotals {
+        self.read_totals()
+    }
+
+    fn pause(&mut self, reason: &str) {
+        self.account.waits.pause(reason);
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

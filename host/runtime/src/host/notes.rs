@@ -199,10 +199,19 @@ impl TickRecord {
 
     /// Whether it has written or deleted a key.
     pub(crate) fn has_changed_keys(&self) -> bool {
+        self.changed_keys() > 0
+    }
+
+    fn changed_keys(&self) -> u64 {
         KEY_COMMANDS
             .iter()
-            .filter_map(|command| self.commands.get(command))
-            .any(|answers| answers.contains_key(Item::APPLIED))
+            .filter_map(|command| self.commands.get(command)?.get(Item::APPLIED))
+            .sum()
+    }
+
+    /// Whether it has, or may have, changed more than keys.
+    pub(crate) fn may_have_changed_data(&self) -> bool {
+        self.changes() > self.changed_keys() || self.has_unknown_commit
     }
 
     /// Applies what is known about the run after the tick.

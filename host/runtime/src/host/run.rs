@@ -1,5 +1,6 @@
-//! Implements `run.current`, which stores a run's id before it first returns it, and `run.attempt`.
+//! Implements `run.current`, which stores a run's id before it first returns it, `run.attempt` and `run.totals`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::control::run_mark::RunMark;
 use crate::guard::Guards;
 use crate::model::lock;
 use crate::model::run_id::RunIdentity;
+use crate::model::totals::Totals;
 use crate::model::trigger::RunTrigger;
 
 /// Whether a tick has read its run's id.
@@ -31,6 +33,9 @@ pub(crate) struct CurrentRun {
     pub(crate) identity: RunIdentity,
     trigger: RunTrigger,
     pub(super) retry: RetryGuard,
+    /// What its earlier ticks have done.
+    totals: Totals,
+    has_read_totals: AtomicBool,
     /// What must be in the log before the id is returned.
     writes: Vec<Command>,
     id_use: Mutex<IdUse>,
@@ -56,6 +61,7 @@ impl CurrentRun {
         identity: RunIdentity,
         trigger: RunTrigger,
         retry: RetryGuard,
+        totals: Totals,
         writes: Vec<Command>,
     ) -> Arc<Self> {
         // Nothing is left to write if an earlier tick has read the id.
@@ -68,6 +74,8 @@ impl CurrentRun {
             identity,
             trigger,
             retry,
+            totals,
+            has_read_totals: AtomicBool::new(false),
             writes,
             id_use: Mutex::new(id_use),
         })
@@ -80,12 +88,18 @@ impl CurrentRun {
             RunIdentity { id, scheduled_at },
             trigger,
             RetryGuard::default(),
+            Totals::default(),
             Vec::new(),
         )
     }
 
     pub(crate) fn id_use(&self) -> IdUse {
         *lock(&self.id_use)
+    }
+
+    /// Whether the tick's summary describes the whole run.
+    pub(crate) fn has_read_totals(&self) -> bool {
+        self.has_read_totals.load(Ordering::Relaxed)
     }
 
     async fn store<B: Backend>(&self, guards: &Guards<B>) -> Result<(), BackendError> {
@@ -139,6 +153,17 @@ impl<B: Backend> PluginHost<B> {
             has_earlier_effects: guard.has_earlier_effects,
             has_sent: self.notes.delivery.may_be_carried_out(),
             is_stopping: self.stop.is_cancelled(),
+        }
+    }
+
+    pub(super) fn read_totals(&self) -> wit::RunTotals {
+        let run = self.run_or_dry();
+        run.has_read_totals.store(true, Ordering::Relaxed);
+        wit::RunTotals {
+            done: run.totals.done,
+            failed: run.totals.failed,
+            changed_rows: run.totals.changed_rows,
+            at_least: run.totals.at_least,
         }
     }
 

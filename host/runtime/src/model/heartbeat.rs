@@ -111,6 +111,11 @@ pub struct Permissions {
 }
 
 impl Heartbeat {
+    /// Whether this plugin has paused its run.
+    pub fn is_paused(&self, plugin: &str) -> bool {
+        self.waits.get(plugin).is_some_and(Wait::is_pause)
+    }
+
     /// Reads a row. A field that another version omits or writes differently has its default, and
     /// does not hide the other fields of the node or of a plugin.
     pub fn of(node: &NodeRecord) -> Self {

@@ -33,6 +33,7 @@ pub(crate) mod store_record;
 pub(crate) mod tick;
 pub(crate) mod tick_report;
 pub(crate) mod timetable;
+pub(crate) mod totals;
 pub(crate) mod trash;
 pub(crate) mod trigger;
 pub(crate) mod usage;

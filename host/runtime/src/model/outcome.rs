@@ -22,7 +22,7 @@ pub enum RunOutcome {
     LeaseLost,
     /// The host failed during it.
     HostError,
-    /// It lacked something that is not the job's concern, and has sent and committed nothing.
+    /// It has paused its run, or lacked something that is not the job's concern.
     Waiting,
     /// The run has failed for good.
     Failed,

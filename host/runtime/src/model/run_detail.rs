@@ -10,6 +10,7 @@ use super::not_exercised::NotExercised;
 use super::readable_fields;
 use super::reclaimed::Reclaimed;
 use super::run_id::RunIdentity;
+use super::totals::Totals;
 use super::trigger::RunTrigger;
 
 #[expect(
@@ -20,7 +21,7 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// Details of a run. All fields are optional, and older versions record fewer.
+/// Details of an entry. Its counts are those of its own ticks. All fields are optional, and older versions record fewer.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Detail))]
 #[serde(default)]
@@ -38,6 +39,16 @@ pub struct RunDetail {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(inline, value_type = RunTrigger))]
     pub trigger: Option<RunTrigger>,
+    /// What the whole run had done by its end, including the run's earlier entries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Totals))]
+    pub totals: Option<Totals>,
+    /// Whether the run was going on, so that a later entry with the same name takes its place.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_interim: bool,
+    /// Whether its leader stopped after it, without a further tick.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_last_of_term: bool,
     /// The number of live ticks.
     pub ticks: u64,
     /// The items that the plugin processed.

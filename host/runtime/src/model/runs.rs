@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::outcome::RunOutcome;
 use crate::model::run_detail::RunDetail;
+pub use crate::model::totals::Totals;
 use crate::model::trigger::Items;
 
 /// One entry in a plugin's run history.
@@ -32,8 +33,13 @@ pub struct Run {
     pub outcome: String,
     /// Whether the outcome is a failure, or every item failed.
     pub failed: bool,
-    /// The plugin's summary, or the error.
+    /// The plugin's summary, or the error. It accounts for the run's earlier ticks too.
     pub summary: String,
+    /// What the whole run had done when the entry ended. Null if it had no live tick, or an older
+    /// version recorded it.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required))]
+    pub totals: Option<Totals>,
 }
 
 impl Run {
@@ -51,6 +57,7 @@ impl Run {
             outcome: run.outcome.clone(),
             failed: failed(run),
             summary: run.summary.clone(),
+            totals: Totals::of(run),
         }
     }
 }
@@ -61,6 +68,18 @@ pub fn name(run: &RunRecord) -> String {
         "{}.{}.{}.{}",
         run.plugin, run.epoch, run.started.0, run.node
     )
+}
+
+/// Whether two rows have the same name and run.
+pub(crate) fn is_same_entry(one: &RunRecord, other: &RunRecord) -> bool {
+    (&one.plugin, one.epoch, one.started, &one.node)
+        == (&other.plugin, other.epoch, other.started, &other.node)
+        && one.detail["run_id"] == other.detail["run_id"]
+}
+
+/// Whether a row was written while its run went on. A later one with its name takes its place.
+pub fn is_interim(run: &RunRecord) -> bool {
+    run.detail["is_interim"] == true
 }
 
 /// Whether a run ended in a failure, or every one of its items failed.

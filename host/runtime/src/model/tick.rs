@@ -6,6 +6,9 @@ use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
 use crate::model::wait::Wait;
 
+/// The text of a tick that the host has interrupted.
+pub(crate) const LEASE_LOST: &str = "the lease was lost";
+
 /// How a tick ended.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TickOutcome {
@@ -41,6 +44,22 @@ impl TickOutcome {
         }
     }
 
+    /// The end of a dry run, which does not wait.
+    pub(crate) fn would_wait(wait: &Wait) -> Self {
+        Self {
+            outcome: RunOutcome::Done,
+            text: format!("would wait for {}", wait.text),
+            failure: None,
+            lost: false,
+            wait: None,
+        }
+    }
+
+    /// The pause that the plugin has asked for, if that is its outcome.
+    pub(crate) fn pause(&self) -> Option<&Wait> {
+        self.wait.as_ref().filter(|wait| wait.is_pause())
+    }
+
     /// Whether the tick was stopped at one of its limits.
     pub(crate) fn exceeded_limit(&self) -> bool {
         self.outcome == RunOutcome::Limit
@@ -66,7 +85,7 @@ pub(crate) fn describe(end: &TickEnd) -> TickOutcome {
             format!("limit `{}`: {detail}", which.as_str()),
             Some(Failure::Fault),
         ),
-        TickEnd::LeaseLost => (LeaseLost, "the lease was lost".to_owned(), None),
+        TickEnd::LeaseLost => (LeaseLost, LEASE_LOST.to_owned(), None),
         TickEnd::HostError(text) => (HostError, text.clone(), Some(Failure::Fault)),
     };
     TickOutcome {

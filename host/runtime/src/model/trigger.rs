@@ -4,6 +4,7 @@ use aedile_log::RunRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::model::run_detail::RunDetail;
+use crate::model::totals::Totals;
 
 /// Why a run took place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,9 +50,10 @@ pub struct Items {
 }
 
 impl Items {
-    /// The items of a recorded run.
+    /// The items of a recorded run, or those of the entry alone if it has no totals.
     pub fn of(run: &RunRecord) -> Self {
-        Self::deserialize(&run.detail).unwrap_or_default()
+        let own = || Self::deserialize(&run.detail).unwrap_or_default();
+        Totals::of(run).map_or_else(own, Totals::items)
     }
 
     /// Saturates, because a plugin can report any count.

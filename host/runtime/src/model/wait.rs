@@ -17,6 +17,8 @@ pub(crate) enum WaitCause {
     Store,
     /// The database may be a copy, so the tick did not start.
     Address,
+    /// The plugin has asked for it.
+    Pause,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +53,18 @@ impl Wait {
             cause: WaitCause::Store,
             text: format!("the verification of the metadata: {detail}"),
         }
+    }
+
+    pub(crate) fn pause(reason: &str) -> Self {
+        let separator = if reason.is_empty() { "" } else { ": " };
+        Self {
+            cause: WaitCause::Pause,
+            text: format!("the end of its pause{separator}{reason}"),
+        }
+    }
+
+    pub(crate) fn is_pause(&self) -> bool {
+        self.cause == WaitCause::Pause
     }
 
     pub(crate) fn address() -> Self {

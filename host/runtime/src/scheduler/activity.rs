@@ -115,12 +115,12 @@ pub(super) struct RunTracker {
 }
 
 impl RunTracker {
-    /// Begins a run, or continues the current one.
+    /// Begins a run, or continues the current one. Its earlier ticks have `done` so many items.
     pub(super) fn tick_began(
         &self,
         version: &str,
         trigger: RunTrigger,
-        run_id: &str,
+        (run_id, done): (&str, u64),
         recorder: &Arc<TickRecorder>,
     ) {
         recorder.publish_to(self.entry.log.clone());
@@ -138,6 +138,7 @@ impl RunTracker {
         version.clone_into(&mut run.progress.version);
         run.progress.run_id = Some(run_id.to_owned());
         run.progress.ticks += 1;
+        run.progress.done = done;
         run.current = Some(recorder.clone());
     }
 

@@ -119,6 +119,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                         MAX_UNSEEN_TICKS
                     }
                     TickStatus::Finished | TickStatus::More(_) => break,
+                    TickStatus::Waiting if ticked.end.pause().is_some() => break,
                     TickStatus::Interrupted => return Err(BackendError::LeaseLost),
                     TickStatus::Retry(_)
                     | TickStatus::Failed

@@ -26,9 +26,9 @@ pub(super) async fn give_up(
     let guards = &runner.leader.tasks.guards;
     let times = covered_times(schedule, loaded).unwrap_or_default();
     let cause = cause(runner, plugin, &run, ending) + &times;
-    let summary = if run.may_have_committed {
-        // The command comes first, because notifications shorten a reason.
-        format!("{}: {cause}", retry_advice(run_id))
+    let is_in_doubt = run.may_have_committed && !loaded.is_idempotent();
+    let summary = if is_in_doubt {
+        format!("{cause}; {}", retry_advice(run_id))
     } else if awaits_approval(&guards.backend.latest().state, plugin) {
         // The plugin's error names the command that helps.
         cause
@@ -45,7 +45,10 @@ pub(super) async fn give_up(
     // Otherwise the next leader comes to the same end, and records it.
     if schedule.is_saved() || guards.authority().is_ok() {
         tracing::error!(plugin, run_id, "{summary}");
-        let detail = RunDetail::of_end(run.identity, RunTrigger::Schedule, run.may_have_committed);
+        let detail = RunDetail {
+            totals: runner.totals_of(&run.identity),
+            ..RunDetail::of_end(run.identity, RunTrigger::Schedule, is_in_doubt)
+        };
         runner
             .history()
             .given_up(loaded, outcome, summary.clone(), detail)

@@ -69,27 +69,47 @@ impl HealthReporter {
             .note(Event::Waiting(wait.map(|wait| wait.text.clone())));
     }
 
+    /// Reports that no run is due, so that none waits or is paused.
+    pub(super) fn idle(&self) {
+        self.job.note(Event::Idle);
+    }
+
     /// Reports the end of a tick that [counts].
     pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult) {
+        match &ticked.end.wait {
+            None => self.attempted(loaded, ticked, ticked.end.outcome).await,
+            Some(pause) if pause.is_pause() => {
+                if ticked.items() != Items::default() {
+                    self.attempted(loaded, ticked, RunOutcome::More).await;
+                }
+                self.job.note(Event::Paused(Some(pause.text.clone())));
+            }
+            Some(wait) => self.waiting(Some(wait)),
+        }
+    }
+
+    async fn attempted(&self, loaded: &LoadedPlugin, ticked: &TickResult, outcome: RunOutcome) {
         let status = ticked.status();
         let ends_run = match ticked.trigger {
             Some(RunTrigger::Schedule) => status == TickStatus::Finished,
             _ => matches!(status.settlement(), Settlement::Complete | Settlement::Fail),
         };
-        let is_stalled = status == TickStatus::More(Work::None) && !ends_run && ticked.failed == 0;
         let took_ms = u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX);
         let started = self.job.cache.now().saturating_sub_unsigned(took_ms);
-        let result = RunResult::of_outcome(ticked.end.outcome.as_str(), started, took_ms);
-        let Some(result) = result.filter(|_| status != TickStatus::Interrupted && !is_stalled)
-        else {
+        let result = RunResult::of_outcome(outcome.as_str(), started, took_ms);
+        let Some(result) = result.filter(|_| status != TickStatus::Interrupted) else {
             return;
         };
+        let was_failing = self.job.is_failing();
+        if !ends_run && proves_nothing(status, ticked.items(), was_failing) {
+            self.job.note(Event::Paused(None));
+            return;
+        }
         let after_tick = if ends_run {
             self.after_run(loaded)
         } else {
             AfterTick::SameRun
         };
-        let was_failing = self.job.is_failing();
         self.job.note(Event::Ticked(Tick {
             attempt: self.attempt(loaded, result, ticked.end.text.clone()),
             run: ticked.run.as_ref().map(|run| run.id.clone()),
@@ -162,6 +182,15 @@ impl HealthReporter {
             Some(wait) if wait <= ALERT_DELAY => AfterTick::AnotherRunSoon,
             _ => AfterTick::Nothing,
         }
+    }
+}
+
+/// Whether a tick that continues its run leaves the job's state as it is. Only an item ends a failure,
+/// because a run that will fail again may first need many ticks to find that out.
+fn proves_nothing(status: TickStatus, items: Items, is_failing: bool) -> bool {
+    match status {
+        TickStatus::More(work) => items == Items::default() && (is_failing || work == Work::None),
+        _ => false,
     }
 }
 

@@ -37,6 +37,7 @@ mod runner;
 mod runs;
 pub(crate) mod status;
 mod step_down;
+mod tally;
 mod term;
 mod tick;
 mod unsaved;

@@ -14,6 +14,7 @@ use super::request_sweep::Sweep;
 use super::rerun::{PassActivity, Rerun};
 use super::runner::{Leader, Runner};
 use super::status::{TickStatus, Work};
+use super::waiting::Waiting;
 use super::{TickResult, audit, ownership};
 use crate::backend::{Backend as _, BackendError};
 use crate::control::new_runs::run_in_doubt;
@@ -21,11 +22,15 @@ use crate::control::requested::queue::runnable_runs;
 use crate::control::rollback::is_withdrawn;
 use crate::model::lineage;
 use crate::model::timetable::Timetable;
+use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// How long a tick waits for the holder of the plugin's previous lease.
 const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
+
+/// How long a pass waits for a run that has paused in the middle of its work.
+const PAUSE_PATIENCE: Duration = Duration::from_mins(5);
 
 /// One pass over a set of plugins.
 pub(crate) struct Pass<'a, C> {
@@ -219,6 +224,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 TickStatus::More(Work::Seen) => most = MAX_TICKS,
                 TickStatus::More(Work::Reported) => most = MAX_UNSEEN_TICKS,
                 TickStatus::More(Work::None) => return Ok(None),
+                TickStatus::Waiting if ticked.end.pause().is_some() => return Ok(None),
                 TickStatus::Interrupted => return Err(BackendError::LeaseLost),
                 _ => error = Some(ticked.end.text),
             }
@@ -328,7 +334,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let offer = (schedule.as_ref()).and_then(|schedule| schedule.recorded.offer(role));
         let (control, began) = ((self.control)(), clock.boot());
         let runner = self.runner(name);
-        let ticked = match ready {
+        let mut ticked = match ready {
             Ok(()) => {
                 runner
                     .tick(loaded, trigger, offer, control, may_start)
@@ -343,6 +349,9 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         self.schedules
             .extend(schedule.map(|schedule| (name.to_owned(), schedule)));
         self.ticks += 1;
+        if ticked.end.pause().is_some() {
+            self.sit_out_pause(name, &mut ticked).await;
+        }
         let reason = match ticked.end.failure {
             Some(_) if trigger == RunTrigger::Request => Some(ticked.end.text.clone()),
             None if trigger == RunTrigger::Request && ticked.end.wait.is_some() => {
@@ -357,6 +366,31 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             self.failures.push((loaded.name().to_owned(), failure));
         }
         ticked
+    }
+
+    /// Waits until a paused run's next tick is due, and makes `ticked` ask for it. A run that has done
+    /// nothing yet, or stays paused, is left to the next pass.
+    async fn sit_out_pause(&mut self, plugin: &str, ticked: &mut TickResult) {
+        let (runner, owner) = (&self.runners[plugin], self.leader.queue_owner());
+        let totals = (ticked.run.as_ref()).and_then(|run| runner.totals_of(run));
+        let now = owner.clock.boot();
+        let is_patient = |waiting: &&Waiting| {
+            totals.is_some_and(Totals::has_work) && now.since(waiting.since) < PAUSE_PATIENCE
+        };
+        let Some(waiting) = runner.waiting.as_ref().filter(is_patient) else {
+            let text = &ticked.end.text;
+            tracing::warn!(
+                plugin,
+                "the run is left to the next pass, because it {text}"
+            );
+            if !self.stopped.iter().any(|name| name == plugin) {
+                self.stopped.push(plugin.to_owned());
+            }
+            return;
+        };
+        let delay = owner.clock.sleep(waiting.ends().since(now));
+        owner.stop.run_until_cancelled(delay).await;
+        (ticked.end.wait, ticked.more, ticked.advanced) = (None, true, true);
     }
 
     fn runner(&mut self, plugin: &str) -> &mut Runner {

@@ -19,6 +19,7 @@ use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::lock;
 use crate::model::run_limits::RunLimits;
+use crate::model::runs::{is_interim, is_same_entry};
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::settings::PluginSettings;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
@@ -86,8 +87,12 @@ impl PluginStats {
         lock(&self.entries)
     }
 
-    pub(crate) fn record_run(&self, run: RunRecord) {
+    /// Adds a row, which `replaces` the interim ones with its name.
+    pub(crate) fn record_run(&self, run: RunRecord, replaces: bool) {
         let mut runs = lock(&self.runs);
+        if replaces {
+            runs.retain(|earlier| !(is_same_entry(earlier, &run) && is_interim(earlier)));
+        }
         runs.truncate(MAX_RUNS - 1);
         runs.push_front(Arc::new(run));
     }

@@ -34,13 +34,19 @@ use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::StopList;
 use crate::control::unchanged::equivalent_revisions;
 use crate::model::lineage;
+use crate::model::tick::LEASE_LOST;
 use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
+use crate::model::wait::Wait;
 use crate::model::watchdog::{STALL_LIMIT, Watched};
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// A waiting task wakes this often, which shows the watchdog that it is only idle.
 const IDLE_WAKEUP: Duration = Duration::from_secs(45);
+
+/// The text of a tick that was interrupted although the term goes on.
+const HALTED: &str =
+    "this version was stopped, disabled, removed or withdrawn, or its deadline has passed";
 
 struct PluginTask {
     term: Arc<TermContext>,
@@ -102,9 +108,7 @@ pub(super) async fn run_plugin(
         set,
     };
     watched.run(task.run(&watched)).await;
-    if task.runner.waiting.take().is_some() {
-        term.stats.set_wait(&task.name, None);
-    }
+    task.runner.forget_wait(|_| true);
     // The job's next leader starts from what is stored.
     if backend.authority().is_some() {
         task.runner.health.flush().await;
@@ -170,7 +174,7 @@ impl PluginTask {
                 next,
                 Next::Wait(_) | Next::Canary | Next::CanaryAsScheduledRun
             ) {
-                self.runner.stop_waiting();
+                self.runner.stop_waiting(inputs.stopped);
             }
             match next {
                 Next::Wait(until) => {
@@ -239,6 +243,7 @@ impl PluginTask {
         };
         term.stats.adopt(loaded, continues);
         self.runner.health.loaded(loaded);
+        self.runner.forget_wait(Wait::is_pause);
         warn_of_damage(&term.guards, &self.name);
         let versions = match loaded.canary {
             Some(_) if loaded.canary_only => LoadedVersions::CanaryOnly,
@@ -395,8 +400,7 @@ impl PluginTask {
             && term.guards.authority().is_ok();
         let was_halted = ticked.end.lost && (halt.is_cancelled() || is_disabled);
         if was_halted {
-            "this version was stopped, disabled, removed or withdrawn, or its deadline has passed"
-                .clone_into(&mut ticked.end.text);
+            ticked.end.text = ticked.end.text.replacen(LEASE_LOST, HALTED, 1);
         }
         tracing::debug!(
             plugin = self.name,

@@ -8,7 +8,7 @@
 //! 5. No scheduled tick comes between the ticks of a request's attempt, because a plugin may keep
 //!    one position for whatever run is in progress.
 //! 6. A run that has reached one of its [limits](attempts) is given up before anything else starts.
-//! 7. While a run waits for a connection, its key or the store, nothing of its plugin ticks.
+//! 7. While a run is paused, or waits for a connection, its key or the store, nothing of its plugin ticks.
 //!
 //! `tests/model` explores the first five rules exhaustively.
 

@@ -59,7 +59,7 @@ pub(super) struct Requests {
     backoff: Option<(i64, BootInstant)>,
     /// The ticks in a row that could not start.
     not_started: u32,
-    /// Whether the current attempt has had a tick that reported more work.
+    /// Whether the current attempt has had a tick that reported more work, or has paused.
     is_mid_attempt: bool,
     /// The last request that was refused, has used all its attempts, or has failed but may have
     /// committed, until that is reported.
@@ -343,21 +343,25 @@ impl Requests {
             let may_have_committed = ticked.noted.may_have_committed();
             has_news |= may_have_committed && !progress.may_have_committed;
             progress.may_have_committed |= may_have_committed;
+            progress.may_have_committed &= !loaded.is_idempotent();
             let ends = matches!(settlement, Settlement::Complete | Settlement::Fail);
             if ticked.id_use == IdUse::Read || ends {
                 progress.run.clone_from(&ticked.run);
             }
-            if run.is_some() {
-                progress.last_run.clone_from(&run);
-            }
         }
+        let is_written = run.is_some();
+        self.note_result(run);
         self.not_started = match settlement {
             Settlement::Postpone => self.not_started.saturating_add(1),
             _ => 0,
         };
-        self.is_mid_attempt |= settlement == Settlement::Continue;
+        let is_paused = ticked.end.pause().is_some();
+        self.is_mid_attempt |= settlement == Settlement::Continue || is_paused;
         match settlement {
             _ if self.serving.is_empty() => {}
+            Settlement::Wait if is_paused && is_written => {
+                self.save(&self.serving).await;
+            }
             Settlement::Continue if has_news => {
                 for request in &mut self.serving {
                     request.progress.unsuccessful = 0;
@@ -390,6 +394,15 @@ impl Requests {
             Settlement::Requeue => self.release().await,
         }
         Vec::new()
+    }
+
+    /// Notes the current run's latest entry, which is its result if it is cancelled.
+    pub(super) fn note_result(&mut self, run: Option<Run>) {
+        if run.is_some() {
+            for request in &mut self.serving {
+                request.progress.last_run.clone_from(&run);
+            }
+        }
     }
 
     /// Ends the current run.

@@ -7,6 +7,8 @@ use std::future::ready;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
 
+use aedile_clock::UnixMillis;
+use aedile_database::Turn;
 use aedile_engine::Control;
 use aedile_log::RunRecord;
 use aedile_log::internal::{RowKind, RunHistory};
@@ -22,6 +24,8 @@ use super::open_run::Offer;
 use super::policy::{Queue, Trigger};
 use super::requests::{QueueOwner, Requests};
 use super::runs::RunRecorder;
+use super::status::TickStatus;
+use super::tally::RunTally;
 use super::waiting::Waiting;
 use super::{LeaderIdentity, PluginStats, TickResult, tick};
 use crate::backend::{Backend as _, BackendError, Live};
@@ -37,6 +41,7 @@ use crate::model::outcome::RunOutcome;
 use crate::model::run_detail::RunDetail;
 use crate::model::run_id::RunIdentity;
 use crate::model::tick::TickOutcome;
+use crate::model::totals::Totals;
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::{Wait, WaitCause};
 use crate::source::{LoadedPlugin, PluginSet};
@@ -75,6 +80,10 @@ pub(super) struct Runner {
     pub(super) leader: Leader,
     plugin: String,
     runs: RunRecorder,
+    /// That of the last tick's run; `None` before the first tick.
+    tally: Option<RunTally>,
+    /// A run that was due before this time may have had ticks under another runner.
+    created: UnixMillis,
     tracker: RunTracker,
     pub(super) health: HealthReporter,
     requests: Requests,
@@ -88,12 +97,9 @@ impl Runner {
     pub(super) fn new(leader: &Leader, plugin: &str) -> Self {
         let backend = &leader.tasks.guards.backend;
         Self {
-            runs: RunRecorder::new(
-                backend.log.clone(),
-                backend.clock.clone(),
-                leader.identity.clone(),
-                leader.stats.clone(),
-            ),
+            runs: RunRecorder::new(leader),
+            tally: None,
+            created: backend.clock.unix(),
             tracker: (leader.stats.activities).track(plugin, &leader.identity.node),
             requests: Requests::new(leader.queue_owner(), plugin.to_owned()),
             health: HealthReporter::new(leader, plugin),
@@ -120,7 +126,7 @@ impl Runner {
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
         let failed = self.report_given_up(loaded, None).await;
         if is_new_run || claimed.is_none() {
-            self.end_entry().await;
+            self.record_progress().await;
         }
         (claimed, failed)
     }
@@ -157,7 +163,9 @@ impl Runner {
         let has_changed = |current: &u64| revisions.iter().flatten().any(|began| began != current);
         // A module from a file has no revision.
         let may_repeat_keys = match loaded.revision.filter(has_changed) {
-            Some(revision) if loaded.can_commit() && !self.runs.is_under_way(identity) => {
+            Some(revision)
+                if loaded.can_commit() && !self.runs.is_under_way(identity, revision) =>
+            {
                 may_repeat_keys(&identity.id, revision, &self.recent_entries().await?)
             }
             _ => false,
@@ -185,6 +193,30 @@ impl Runner {
             age: (self.requests.retry_age()).or(scheduled.and_then(|offer| offer.replay_age)),
             may_repeat_keys,
         })
+    }
+
+    /// What the run has done before its next tick.
+    async fn take_tally(&mut self, run: &RunIdentity, scheduled: Option<&Offer>) -> RunTally {
+        let last = self.tally.take();
+        let is_first_tick = last.is_none();
+        if let Some(tally) = last.filter(|tally| tally.run_id == run.id) {
+            return tally;
+        }
+        let has_begun = scheduled.is_some_and(|offer| offer.run.has_begun())
+            || self.requests.serving().iter().any(Pending::has_begun);
+        let was_due = (run.scheduled_at).is_some_and(|time| time < self.created.0);
+        if !has_begun && !(is_first_tick && was_due) {
+            return RunTally::new(&run.id);
+        }
+        self.runs.flush().await;
+        let recent = self.recent_entries().await.unwrap_or_default();
+        RunTally::resume(&run.id, has_begun, &recent, &self.leader.identity)
+    }
+
+    /// What a run has done, if the last tick was one of its own.
+    pub(super) fn totals_of(&self, run: &RunIdentity) -> Option<Totals> {
+        let tally = self.tally.as_ref().filter(|tally| tally.run_id == run.id);
+        tally.map(|tally| tally.totals)
     }
 
     async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {
@@ -215,6 +247,8 @@ impl Runner {
         let scheduled = scheduled.filter(|offer| *offer.identity() == identity);
         let guard = Box::pin(self.retry_guard(loaded, &identity, scheduled.as_ref())).await;
         let retry = guard.as_ref().cloned().unwrap_or_default();
+        let mut tally = Box::pin(self.take_tally(&identity, scheduled.as_ref())).await;
+        let totals = tally.totals;
         let (current, account) = (OnceLock::new(), OnceLock::new());
         let resumed = CancellationToken::new();
         let mut earlier = self.waiting.take();
@@ -226,7 +260,10 @@ impl Runner {
         let awaited = earlier
             .as_mut()
             .map(|waiting| (waiting.wait.cause, waiting.take_turn()));
-        if matches!(awaited, None | Some((WaitCause::Address, _))) {
+        if matches!(
+            awaited,
+            None | Some((WaitCause::Address | WaitCause::Pause, _))
+        ) {
             resumed.cancel();
         }
         let prepare = |host: &mut PluginHost<Live>| {
@@ -252,10 +289,11 @@ impl Runner {
             tracker.tick_began(
                 &loaded.manifest().version,
                 trigger,
-                &identity.id,
+                (&identity.id, totals.done),
                 &host.notes,
             );
-            let run = current.get_or_init(|| CurrentRun::new(identity, trigger, retry, writes));
+            let run =
+                current.get_or_init(|| CurrentRun::new(identity, trigger, retry, totals, writes));
             host.run = Some(run.clone());
             Ok(())
         };
@@ -275,7 +313,11 @@ impl Runner {
             ));
             let ticking = pin!(self.runs.during(ticking));
             let end_wait = || {
-                if earlier.is_some() {
+                // A pause holds until a tick has ended without one.
+                if earlier
+                    .as_ref()
+                    .is_some_and(|waiting| !waiting.wait.is_pause())
+                {
                     leader.stats.set_wait(loaded.name(), None);
                 }
             };
@@ -291,26 +333,47 @@ impl Runner {
         ticked.noted.conclude(loaded.is_idempotent(), mark.as_ref());
         requests.attribute(&mut ticked);
         tracker.tick_ended(&ticked);
+        let describes_run = current.get().is_some_and(|run| run.has_read_totals());
+        tally.add(&mut ticked, describes_run);
+        self.tally = Some(tally);
         let turn = account.get().and_then(|account| account.waits.take_turn());
-        if let Some(wait) = &ticked.end.wait {
-            let waiting = Waiting::new(wait.clone(), earlier.as_ref(), turn, guards.boot());
-            self.waiting = Some(waiting);
-            leader.stats.set_wait(loaded.name(), Some(wait.clone()));
-            self.health.waiting(counts.then_some(wait));
-        } else if counts {
-            drop(turn);
+        self.follow_wait(&ticked, earlier, turn);
+        if counts {
             self.health.ticked(loaded, &ticked).await;
+        } else if ticked.end.wait.is_some() {
+            self.health.waiting(None);
         }
         ticked
     }
 
-    /// Ends the wait, and gives up its place in the queue, because no run is due any more.
-    pub(super) fn stop_waiting(&mut self) {
-        if self.waiting.take().is_some() {
+    /// Begins, continues or ends a wait. Work makes a pause start afresh.
+    fn follow_wait(&mut self, ticked: &TickResult, earlier: Option<Waiting>, turn: Option<Turn>) {
+        let wait = ticked.end.wait.clone();
+        if earlier.is_some() || wait.is_some() {
+            self.leader.stats.set_wait(&self.plugin, wait.clone());
+        }
+        let earlier = earlier.filter(|_| !ticked.totals().has_work());
+        let now = self.leader.tasks.guards.boot();
+        self.waiting = wait.map(|wait| Waiting::new(wait, earlier.as_ref(), turn, now));
+    }
+
+    /// Ends the wait, and gives up its place in the queue, because no run is due any more, or the job
+    /// `is_stopped`.
+    pub(super) fn stop_waiting(&mut self, is_stopped: bool) {
+        self.forget_wait(|_| true);
+        // An earlier leader may have stored one.
+        if is_stopped {
+            self.health.waiting(None);
+        } else {
+            self.health.idle();
+        }
+    }
+
+    /// Lets the next tick start at once, if the wait is of this kind.
+    pub(super) fn forget_wait(&mut self, is_over: impl FnOnce(&Wait) -> bool) {
+        if (self.waiting.take_if(|waiting| is_over(&waiting.wait))).is_some() {
             self.leader.stats.set_wait(&self.plugin, None);
         }
-        // An earlier leader may have stored one.
-        self.health.waiting(None);
     }
 
     /// Adds a tick to the history, and applies it to the requests that it served. Returns those
@@ -320,13 +383,23 @@ impl Runner {
         loaded: &LoadedPlugin,
         ticked: &TickResult,
     ) -> Vec<RequestedRun> {
+        let totals = (ticked.run.as_ref()).and_then(|run| self.totals_of(run));
         let waiting = self.waiting.as_ref().filter(|_| ticked.end.wait.is_some());
         let run = match waiting {
-            Some(waiting) if !waiting.is_news() => self.runs.flush().await,
-            _ => self.runs.note(loaded, ticked).await,
+            Some(waiting) if !waiting.is_news() && ticked.failed == 0 => {
+                self.runs.note_wait(loaded, ticked).await
+            }
+            _ => (self.runs.note(loaded, ticked, totals.unwrap_or_default())).await,
         };
+        if run.is_none() && self.requests.is_serving() {
+            self.requests.note_result(self.runs.unwritten());
+        }
         let ended = Box::pin(self.requests.settle(loaded, ticked, run)).await;
         self.report_given_up(loaded, ticked.run.as_ref()).await;
+        // A pass, or a retry after failed items, can start over under the same id.
+        if ticked.status() == TickStatus::Finished {
+            self.tally = Some(RunTally::default());
+        }
         ended
     }
 
@@ -341,7 +414,7 @@ impl Runner {
         let reason = request.reason.clone().unwrap_or_default();
         let error = request.last_run.as_ref().filter(|last| last.failed);
         let reason = match error.map(|last| &last.summary) {
-            Some(error) => format!("{reason} ({error})"),
+            Some(error) => format!("{error}; {reason}"),
             None => reason,
         };
         let outcome = RunOutcome::Failed;
@@ -352,6 +425,7 @@ impl Runner {
         }
         if let Some(run) = request.identity().filter(|_| request.may_have_committed) {
             let detail = RunDetail {
+                totals: self.totals_of(&run),
                 asked_by: vec![request.who.clone()],
                 requests: Some(vec![request.id.clone()]),
                 ..RunDetail::of_end(run, RunTrigger::Request, true)
@@ -363,11 +437,11 @@ impl Runner {
 
     /// Records the current run so far, and returns its requests to the queue.
     pub(super) async fn interrupt(&mut self) {
-        self.end_entry().await;
+        self.record_progress().await;
         self.requests.release().await;
     }
 
-    async fn end_entry(&mut self) {
+    async fn record_progress(&mut self) {
         self.tracker.interrupt();
         self.runs.flush().await;
     }

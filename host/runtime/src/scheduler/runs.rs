@@ -1,18 +1,17 @@
 //! Writes the run history: ticks that did work or failed.
 //!
-//! Short back-to-back ticks that drain a backlog are merged into one run, which is written when
-//! the streak ends, is interrupted or reaches a time limit. A long tick neither waits for the next
-//! nor delays those before it.
+//! The ticks of one attempt under one leader and version share an entry. While they go on, it is
+//! written every few seconds, each time in place of its earlier row, so that a crash loses little. A
+//! long tick neither waits for the next nor delays those before it.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, SharedClock, UnixMillis};
-use aedile_log::internal::record_runs;
-use aedile_log::{Log, RunRecord};
+use aedile_clock::{BootInstant, SharedClock};
+use aedile_log::internal::{Condition, RowKind, RunHistory, delete_runs, record_runs};
+use aedile_log::{Log, LogError, RunRecord};
 
-use super::{LeaderIdentity, PluginStats, TickResult};
+use super::{Leader, TickResult};
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::model::not_exercised::NotExercised;
@@ -20,21 +19,21 @@ use crate::model::outcome::RunOutcome;
 use crate::model::reclaimed::Reclaimed;
 use crate::model::run_detail::RunDetail;
 use crate::model::run_id::RunIdentity;
-use crate::model::runs::Run;
+use crate::model::runs::{self, Run};
+use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{Canary, LoadedPlugin};
 
-/// Longest streak that one record covers.
-const MAX_STREAK: Duration = Duration::from_secs(5);
-/// A tick of this length is a run by itself.
+/// How long short ticks can stay unwritten.
+const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+/// A tick of this length is written at once.
 const LONG_TICK: Duration = Duration::from_secs(1);
 /// How long a plugin waits for its record. After that, it is written in the background.
 const WRITE_WAIT: Duration = Duration::from_secs(2);
 
+/// The sums of an entry's ticks.
 #[derive(Debug, Default)]
-struct Streak {
-    began: BootInstant,
-    started: UnixMillis,
+struct Sums {
     ticks: u64,
     items: Items,
     effects: u64,
@@ -42,20 +41,13 @@ struct Streak {
     cpu_ms: u64,
     requests: u64,
     noted: TickRecord,
-    /// The last tick's text, unless it was idle and had none.
-    summary: String,
-    trigger: Option<RunTrigger>,
-    run: Option<RunIdentity>,
     /// Who requested any of the ticks.
     asked: Vec<String>,
-    /// The requests that all of the ticks served.
-    request_ids: Vec<String>,
-    revision: Option<u64>,
     peak_memory: usize,
     log_dropped: u64,
 }
 
-impl Streak {
+impl Sums {
     /// Saturates, because a plugin can report any count.
     fn add(&mut self, ticked: &TickResult) {
         let cpu_ms = u64::try_from(ticked.cpu.as_millis()).unwrap_or(u64::MAX);
@@ -67,9 +59,6 @@ impl Streak {
             (&mut self.requests, ticked.usage.storage_operations),
         ] {
             *sum = sum.saturating_add(more);
-        }
-        if ticked.end.failure.is_some() || !ticked.end.text.is_empty() {
-            self.summary.clone_from(&ticked.end.text);
         }
         self.items.add(ticked.items());
         self.peak_memory = self.peak_memory.max(ticked.peak_memory);
@@ -85,116 +74,197 @@ impl Streak {
     }
 }
 
-/// Writes the runs of one plugin.
+/// An entry that further ticks can join.
 #[derive(Debug)]
-pub(super) struct RunRecorder {
-    log: Log,
-    clock: SharedClock,
-    identity: Arc<LeaderIdentity>,
-    stats: Arc<PluginStats>,
-    /// The unwritten ticks, and the record of the last of them.
-    streak: Option<(Streak, RunRecord)>,
+struct OpenEntry {
+    /// Its row, without the detail.
+    record: RunRecord,
+    sums: Sums,
+    totals: Totals,
+    trigger: Option<RunTrigger>,
+    run: Option<RunIdentity>,
+    /// The requests that all of the ticks served.
+    request_ids: Vec<String>,
+    revision: Option<u64>,
+    /// Whether its last tick has asked for another, with or without a pause.
+    is_interim: bool,
+    /// When it got the first tick that the history lacks.
+    unwritten_since: Option<BootInstant>,
+    /// Whether the history has a row for it, and whether that says that the term has ended.
+    written: Option<bool>,
 }
 
-impl RunRecorder {
-    pub(crate) fn new(
-        log: Log,
-        clock: SharedClock,
-        identity: Arc<LeaderIdentity>,
-        stats: Arc<PluginStats>,
-    ) -> Self {
+impl OpenEntry {
+    fn new(record: RunRecord, loaded: &LoadedPlugin, first: &TickResult) -> Self {
         Self {
-            log,
-            clock,
-            identity,
-            stats,
-            streak: None,
+            record: RunRecord {
+                started: first.started,
+                ..record
+            },
+            sums: Sums::default(),
+            totals: Totals::default(),
+            trigger: first.trigger,
+            run: first.run.clone(),
+            request_ids: first.requests.clone(),
+            revision: loaded.revision,
+            is_interim: true,
+            unwritten_since: None,
+            written: None,
         }
     }
 
-    /// Adds a tick to the streak. If that completes a run, writes and returns it.
-    pub(crate) async fn note(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> Option<Run> {
-        if self.streak.as_ref().is_some_and(|(streak, _)| {
-            streak.request_ids != ticked.requests || streak.run != ticked.run
-        }) {
-            self.flush().await;
+    fn is_of_run(&self, run: Option<&RunIdentity>) -> bool {
+        self.run.as_ref().map(|own| &own.id) == run.map(|other| &other.id)
+    }
+
+    fn takes(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+        self.is_of_run(ticked.run.as_ref())
+            && self.request_ids == ticked.requests
+            && self.revision == loaded.revision
+            && self.record.digest == loaded.plugin.digest()
+    }
+
+    fn row(&self, is_last_of_term: bool) -> RunRecord {
+        let sums = &self.sums;
+        let detail = RunDetail {
+            scheduled_at: self.run.as_ref().and_then(|run| run.scheduled_at),
+            run_id: self.run.as_ref().map(|run| run.id.clone()),
+            totals: Some(self.totals),
+            is_interim: self.is_interim,
+            is_last_of_term,
+            ticks: sums.ticks,
+            trigger: self.trigger,
+            done: sums.items.done,
+            failed: sums.items.failed,
+            effects: sums.effects,
+            reclaimed: Some(sums.reclaimed),
+            cpu_ms: sums.cpu_ms,
+            storage_requests: sums.requests,
+            peak_memory: sums.peak_memory as u64,
+            log_dropped: sums.log_dropped,
+            requests: (!sums.asked.is_empty()).then(|| self.request_ids.clone()),
+            asked_by: sums.asked.clone(),
+            revision: self.revision,
+            ..sums.noted.clone().into_detail()
+        };
+        RunRecord {
+            detail: serde_json::json!(detail),
+            ..self.record.clone()
         }
-        if self.streak.is_none() && !ticked.should_record() {
+    }
+}
+
+/// Writes the runs of one plugin.
+#[derive(Debug)]
+pub(super) struct RunRecorder {
+    leader: Leader,
+    entry: Option<OpenEntry>,
+}
+
+impl RunRecorder {
+    pub(super) fn new(leader: &Leader) -> Self {
+        Self {
+            leader: leader.clone(),
+            entry: None,
+        }
+    }
+
+    /// Adds a tick, after which its run has these totals. Returns its entry if that is written now.
+    pub(super) async fn note(
+        &mut self,
+        loaded: &LoadedPlugin,
+        ticked: &TickResult,
+        totals: Totals,
+    ) -> Option<Run> {
+        let mut continues_entry = false;
+        if let Some(entry) = &self.entry {
+            continues_entry = entry.is_of_run(ticked.run.as_ref());
+            if !entry.takes(loaded, ticked) {
+                self.flush().await;
+                self.entry = None;
+            }
+        }
+        if !continues_entry && !ticked.should_record() && !totals.has_work() {
             return None;
         }
-        let mut streak = match self.streak.take() {
-            Some((streak, _)) => streak,
-            None => Streak {
-                began: self.clock.boot(),
-                started: ticked.started,
-                revision: loaded.revision,
-                trigger: ticked.trigger,
-                run: ticked.run.clone(),
-                request_ids: ticked.requests.clone(),
-                ..Streak::default()
-            },
-        };
-        streak.add(ticked);
-        let is_long =
-            ticked.took >= LONG_TICK || self.clock.boot().since(streak.began) >= MAX_STREAK;
-        let record = RunRecord {
-            outcome: ticked.end.outcome.to_string(),
-            ..self.record(loaded)
-        };
-        self.streak = Some((streak, record));
-        if ticked.status().is_under_way() && !is_long {
+        let (now, record) = (self.clock().boot(), self.record(loaded));
+        let ended = record.ended;
+        let entry = (self.entry).get_or_insert_with(|| OpenEntry::new(record, loaded, ticked));
+        entry.sums.add(ticked);
+        entry.totals = totals;
+        entry.run.clone_from(&ticked.run);
+        entry.record.ended = ended;
+        entry.record.outcome = ticked.end.outcome.to_string();
+        entry.record.summary.clone_from(&ticked.end.text);
+        entry.is_interim = ticked.continues_run();
+        let unwritten = now.since(*entry.unwritten_since.get_or_insert(now));
+        let is_due = ticked.took >= LONG_TICK || unwritten >= WRITE_INTERVAL;
+        if ticked.status().is_under_way() && !is_due {
             return None;
         }
         self.flush().await
     }
 
-    /// Whether the last tick has made progress on this run, which is not yet in the history.
-    pub(super) fn is_under_way(&self, run: &RunIdentity) -> bool {
-        let unwritten = self.streak.as_ref();
-        let current = unwritten.and_then(|(streak, _)| streak.run.as_ref());
-        current.is_some_and(|current| current.id == run.id)
+    /// Adds a tick that has only waited to its run's entry, if that is open. It is no reason to write.
+    pub(super) async fn note_wait(
+        &mut self,
+        loaded: &LoadedPlugin,
+        ticked: &TickResult,
+    ) -> Option<Run> {
+        if let Some(entry) = (self.entry.as_mut()).filter(|entry| entry.takes(loaded, ticked)) {
+            entry.sums.add(ticked);
+        }
+        self.flush().await
+    }
+
+    /// The open entry, if the history lacks its last tick.
+    pub(super) fn unwritten(&self) -> Option<Run> {
+        let entry = self.entry.as_ref()?;
+        entry.unwritten_since?;
+        Some(Run::new(&RunRecord {
+            detail: serde_json::json!({ "totals": entry.totals }),
+            ..entry.record.clone()
+        }))
+    }
+
+    /// Whether the last tick has made progress on this run, and had this revision.
+    pub(super) fn is_under_way(&self, run: &RunIdentity, revision: u64) -> bool {
+        self.entry.as_ref().is_some_and(|entry| {
+            entry.is_of_run(Some(run))
+                && entry.revision == Some(revision)
+                && RunOutcome::parse(&entry.record.outcome) == RunOutcome::More
+        })
     }
 
     /// Awaits a tick. If it turns out to be long, the ticks before it are written meanwhile.
     pub(super) async fn during<T>(&mut self, mut tick: Pin<&mut impl Future<Output = T>>) -> T {
-        if self.streak.is_none() {
+        if (self.entry.as_ref()).is_none_or(|entry| entry.unwritten_since.is_none()) {
             return tick.await;
         }
-        match self.clock.timeout(LONG_TICK, &mut tick).await {
+        match self.clock().timeout(LONG_TICK, &mut tick).await {
             Ok(ticked) => ticked,
-            Err(_) => tokio::join!(tick, self.flush()).0,
+            Err(_) => tokio::join!(tick, self.write_entry(false)).0,
         }
     }
 
-    /// Writes and returns the streak, if there is one.
+    /// Writes and returns the open entry, unless the history is up to date. No tick may be running.
     pub(super) async fn flush(&mut self) -> Option<Run> {
-        let (streak, record) = self.streak.take()?;
-        let detail = RunDetail {
-            scheduled_at: streak.run.as_ref().and_then(|run| run.scheduled_at),
-            run_id: streak.run.map(|run| run.id),
-            ticks: streak.ticks,
-            trigger: streak.trigger,
-            done: streak.items.done,
-            failed: streak.items.failed,
-            effects: streak.effects,
-            reclaimed: Some(streak.reclaimed),
-            cpu_ms: streak.cpu_ms,
-            storage_requests: streak.requests,
-            peak_memory: streak.peak_memory as u64,
-            log_dropped: streak.log_dropped,
-            requests: (!streak.asked.is_empty()).then_some(streak.request_ids),
-            asked_by: streak.asked,
-            revision: streak.revision,
-            ..streak.noted.into_detail()
-        };
-        let record = RunRecord {
-            started: streak.started,
-            summary: streak.summary,
-            detail: serde_json::json!(detail),
-            ..record
-        };
-        let run = Run::new(&record);
-        self.write(record).await;
+        self.entry.as_ref()?;
+        let leader = &self.leader;
+        let has_term_ended = leader.stop.is_cancelled() || leader.tasks.guards.authority().is_err();
+        self.write_entry(has_term_ended).await
+    }
+
+    async fn write_entry(&mut self, is_last_of_term: bool) -> Option<Run> {
+        let entry = self.entry.as_mut()?;
+        let written = entry.written.replace(is_last_of_term);
+        if entry.unwritten_since.take().is_none() && written == Some(is_last_of_term) {
+            return None;
+        }
+        let row = entry.row(is_last_of_term);
+        self.entry.take_if(|entry| !entry.is_interim);
+        let run = Run::new(&row);
+        self.write(row, written.is_some()).await;
         Some(run)
     }
 
@@ -242,18 +312,18 @@ impl RunRecorder {
             detail: serde_json::json!(detail),
             ..self.record(loaded)
         };
-        self.write(record).await;
+        self.write(record, false).await;
     }
 
     fn record(&self, loaded: &LoadedPlugin) -> RunRecord {
-        let now = self.clock.unix();
+        let now = self.clock().unix();
         RunRecord {
             id: 0,
             plugin: loaded.name().to_owned(),
             version: loaded.manifest().version.to_string(),
             digest: loaded.plugin.digest().to_owned(),
-            node: self.identity.node.clone(),
-            epoch: self.identity.epoch,
+            node: self.leader.identity.node.clone(),
+            epoch: self.leader.identity.epoch,
             started: now,
             ended: now,
             outcome: String::new(),
@@ -262,14 +332,37 @@ impl RunRecorder {
         }
     }
 
-    async fn write(&self, record: RunRecord) {
-        self.stats.record_run(record.clone());
-        let plugin = record.plugin.clone();
-        let write = record_runs(&self.log, vec![record]);
-        if let Ok(Err(error)) = self.clock.timeout(WRITE_WAIT, write).await {
+    fn clock(&self) -> &SharedClock {
+        &self.leader.tasks.guards.backend.clock
+    }
+
+    /// Adds a row, which `replaces` the interim ones with its name.
+    async fn write(&self, record: RunRecord, replaces: bool) {
+        let (log, plugin) = (&self.leader.tasks.guards.backend.log, record.plugin.clone());
+        let replacement = replaces.then(|| record.clone());
+        self.leader.stats.record_run(record.clone(), replaces);
+        let write = async {
+            record_runs(log, vec![record]).await?;
+            match replacement {
+                Some(record) => Box::pin(delete_replaced(log, &record)).await,
+                None => Ok(()),
+            }
+        };
+        if let Ok(Err(error)) = self.clock().timeout(WRITE_WAIT, write).await {
             tracing::warn!(plugin, error = %chain(&error), "failed to record a run");
         }
     }
+}
+
+/// Deletes the earlier rows of an entry that has just been written. An earlier call may have left some.
+async fn delete_replaced(log: &Log, record: &RunRecord) -> Result<(), LogError> {
+    let started = [Condition::StartedAt(record.started)];
+    let query = RowKind::Runs(Some(&record.plugin)).matching(&started);
+    let rows = RunHistory::Records(&log.records())
+        .newest_where(query, usize::MAX, |row| runs::is_same_entry(row, record))
+        .await?;
+    let replaced = rows.iter().skip(1).filter(|row| runs::is_interim(row));
+    delete_runs(log, &Vec::from_iter(replaced.map(|row| row.id))).await
 }
 
 #[cfg(test)]
@@ -277,41 +370,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_streak_remembers_who_requested_its_first_tick() {
-        let mut streak = Streak::default();
+    fn an_entry_remembers_who_requested_its_first_tick() {
+        let mut sums = Sums::default();
         let mut requested = TickResult::for_test("", None, false);
         requested.asked.push("ci".to_owned());
-        streak.add(&requested);
-        streak.add(&TickResult::for_test("", None, false));
-        assert_eq!(streak.asked, ["ci"]);
+        sums.add(&requested);
+        sums.add(&TickResult::for_test("", None, false));
+        assert_eq!(sums.asked, ["ci"]);
     }
 
     #[test]
-    fn streak_totals_saturate() {
-        let mut streak = Streak::default();
+    fn sums_saturate() {
+        let mut sums = Sums::default();
         let mut ticked = TickResult::for_test("", None, false);
         ticked.done = u64::MAX;
         ticked.failed = u64::MAX;
         ticked.effects = 1;
         for _ in 0..2 {
-            streak.add(&ticked);
+            sums.add(&ticked);
         }
-        assert_eq!(
-            (streak.items.done, streak.items.failed),
-            (u64::MAX, u64::MAX)
-        );
-        assert_eq!((streak.ticks, streak.effects), (2, 2));
-    }
-
-    #[test]
-    fn an_idle_last_tick_keeps_the_summary_of_the_work_before_it() {
-        let mut streak = Streak::default();
-        for summary in ["copied 100", "copied 7", ""] {
-            let mut ticked = TickResult::for_test(summary, None, false);
-            // Even the idle tick belongs in the history, as a poller's does.
-            ticked.asked.push("operator".to_owned());
-            streak.add(&ticked);
-        }
-        assert_eq!((streak.ticks, streak.summary.as_str()), (3, "copied 7"));
+        assert_eq!((sums.items.done, sums.items.failed), (u64::MAX, u64::MAX));
+        assert_eq!((sums.ticks, sums.effects), (2, 2));
     }
 }

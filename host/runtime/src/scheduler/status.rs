@@ -26,7 +26,7 @@ pub enum TickStatus {
     Failed,
     /// The host could not start it, for example during an outage of the database.
     NotStarted,
-    /// It lacked a connection, its key or the store's verification.
+    /// It has paused its run, or lacked a connection, its key or the store's verification.
     Waiting,
     /// The host stopped it before its run was complete.
     Interrupted,

@@ -26,6 +26,7 @@ use crate::model::reclaimed::Reclaimed;
 use crate::model::run_id::RunIdentity;
 use crate::model::schedule::Failure;
 use crate::model::tick::{TickOutcome, describe};
+use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::source::LoadedPlugin;
 use crate::tasks::TermTasks;
@@ -100,11 +101,36 @@ impl TickResult {
         }
     }
 
+    /// Whether it has asked for another tick of its attempt, with or without a pause.
+    pub(crate) fn continues_run(&self) -> bool {
+        let ends_request =
+            self.status() == TickStatus::More(Work::None) && !self.requests.is_empty();
+        (self.more && !ends_request) || self.end.pause().is_some()
+    }
+
     /// The items that the plugin reported.
     pub(crate) fn items(&self) -> Items {
         Items {
             done: self.done,
             failed: self.failed,
+        }
+    }
+
+    /// What it adds to its run's totals. A tick without a report has not counted its work. If it has
+    /// returned an error, its keys are taken for bookkeeping.
+    pub(crate) fn totals(&self) -> Totals {
+        let has_changed = self.noted.may_have_changed_data() || !self.reclaimed.is_empty();
+        Totals {
+            done: self.done,
+            failed: self.failed,
+            changed_rows: self.noted.changed_rows,
+            at_least: match self.end.outcome {
+                RunOutcome::Done | RunOutcome::More | RunOutcome::Waiting => {
+                    self.noted.has_unknown_commit
+                }
+                RunOutcome::Retry | RunOutcome::Reject => has_changed,
+                _ => has_changed || self.noted.has_changed_keys(),
+            },
         }
     }
 
@@ -345,11 +371,11 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
             .insert("aedile_dropped".to_owned(), tick.metrics.dropped);
     }
     if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end
-        && ticked.end.outcome.is_success()
+        && (ticked.end.outcome.is_success() || ticked.end.pause().is_some())
     {
         ticked.done = report.done;
         ticked.failed = report.failed;
-        ticked.more = report.more;
+        ticked.more = ticked.end.outcome == RunOutcome::More;
     }
     // As a failed item it causes no backoff, so the next interval tries again.
     if let (Some(reason), RunOutcome::Done) = (&ticked.noted.failed_backup, ticked.end.outcome) {

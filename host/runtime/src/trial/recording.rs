@@ -6,9 +6,9 @@ use aedile_engine::wit::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Exchanged, Extent, HttpOptions, JobHealth, KvEntry, Level, Mark,
     NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage, Request,
-    Reservation, Response, RunInfo, RunTrigger, SqlError, SqlErrorKind, Stored, Stream, StreamAt,
-    StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
-    Upload, UploadPage, Version, VersionPage,
+    Reservation, Response, RunInfo, RunTotals, RunTrigger, SqlError, SqlErrorKind, Stored, Stream,
+    StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Host, Reply, SqlCall, SqlReply, SqlRequest};
 use async_trait::async_trait;
@@ -582,6 +582,14 @@ impl<H: Host> Host for RecordingHost<H> {
 
     fn current_attempt(&mut self) -> AttemptInfo {
         self.reads("run.attempt", 0, H::current_attempt)
+    }
+
+    fn run_totals(&mut self) -> RunTotals {
+        self.reads("run.totals", 0, H::run_totals)
+    }
+
+    fn pause(&mut self, reason: &str) {
+        self.reads("run.pause", reason.len(), |host| host.pause(reason));
     }
 
     async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {

@@ -6,9 +6,9 @@ use aedile_engine::wit::{
     DeleteOutcome, Exchanged, Extent, Header, HostError, Incident, JobHealth, KvEntry, Mark,
     NewRecord, Node, NodeStatus, Object, OperatorRetry, Put, ReadableStream, ReclaimedParts,
     RecordHeader, RecordPage, Refusal, Request, Reservation, Response, Rollback, RunInfo,
-    RunTrigger, SqlColumn, SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream, StreamAt,
-    StreamDescription, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep, Transfer, Trim,
-    Upload, UploadPage, Version, VersionPage,
+    RunTotals, RunTrigger, SqlColumn, SqlError, SqlResultSet, SqlStart, SqlValue, Stored, Stream,
+    StreamAt, StreamDescription, StreamEnd, StreamObject, StreamRecord, StreamUsage, Sweep,
+    Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Fatal, SqlCall, SqlReply, SqlRequest};
 
@@ -42,6 +42,7 @@ flat!(
     NodeStatus,
     Object,
     Reservation,
+    RunTotals,
     RunTrigger,
     Stream,
     StreamAt,

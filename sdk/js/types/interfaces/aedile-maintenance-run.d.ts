@@ -28,6 +28,21 @@ declare module 'aedile:maintenance/run@0.1.0' {
    * Since Aedile 0.2.0.
    */
   export function attempt(): AttemptInfo;
+  /**
+   * The run's totals before this tick; zero in a dry run. A tick that calls this must describe
+   * the whole run in its summary, because the host then adds no totals to it. Needs no grant.
+   * 
+   * Since Aedile 0.2.0.
+   */
+  export function totals(): RunTotals;
+  /**
+   * Says that the run must wait, and why. Return a report next. Unless the tick fails, it is then
+   * neither a success nor a failure: the host closes its connections, and continues the run with
+   * another tick after 1 to 15 s, whatever `more` says. Needs no grant.
+   * 
+   * Since Aedile 0.2.0.
+   */
+  export function pause(reason: string): void;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;
   /**
    * What started a run.
@@ -122,5 +137,26 @@ declare module 'aedile:maintenance/run@0.1.0' {
      * `job.should-stop`, it ignores the tick's limits.
      */
     isStopping: boolean,
+  }
+  /**
+   * What the earlier ticks of a run have done, in all of its attempts.
+   */
+  export interface RunTotals {
+    /**
+     * The items that they reported as done.
+     */
+    done: bigint,
+    /**
+     * The items that they reported as failed.
+     */
+    failed: bigint,
+    /**
+     * The rows that their committed SQL has changed.
+     */
+    changedRows: bigint,
+    /**
+     * Whether a crash, an interruption or a failure may have left some work uncounted.
+     */
+    atLeast: boolean,
   }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use super::{External, Model, SqlDatabase};
 use crate::guest::parse;
-use crate::host::{FIRST_ATTEMPT, Job, Logging, Metrics};
+use crate::host::{FIRST_ATTEMPT, Job, Logging, Metrics, NO_TOTALS};
 use crate::{
     Answer, AttemptInfo, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId,
-    Plugin, Report, RunInfo, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
+    Plugin, Report, RunInfo, RunTotals, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
 };
 
 /// A recorded call to a host function that has side effects.
@@ -88,6 +88,9 @@ pub struct Host {
     pub current_run: RunInfo,
     /// The attempt of every tick. Requests set its `has_sent`, and a new tick clears that.
     pub current_attempt: AttemptInfo,
+    /// What every tick reads as the totals of its run.
+    pub run_totals: RunTotals,
+    pause: RefCell<Option<String>>,
     pub(super) errors: BTreeMap<usize, HostError>,
     pub(super) external: RefCell<External>,
     pub(super) databases: RefCell<BTreeMap<String, SqlDatabase>>,
@@ -131,6 +134,8 @@ impl Host {
                 scheduled_at: Some(now),
             },
             current_attempt: FIRST_ATTEMPT,
+            run_totals: NO_TOTALS,
+            pause: RefCell::default(),
             external: RefCell::default(),
             databases: RefCell::default(),
             view: Model::default(),
@@ -172,6 +177,7 @@ impl Host {
     pub fn pin(&mut self) {
         self.view = self.state.clone();
         self.current_attempt.has_sent = false;
+        self.pause.take();
         self.backed_off.append(&mut self.failed);
         for database in self.databases.get_mut().values_mut() {
             database.end_session();
@@ -191,6 +197,12 @@ impl Host {
     /// Puts an object into the store.
     pub fn store(&mut self, id: ObjectId, bytes: &[u8]) {
         self.stored.insert(id, bytes.to_vec());
+    }
+
+    /// Why the last tick has paused its run, if it has.
+    #[must_use]
+    pub fn paused(&self) -> Option<String> {
+        self.pause.borrow().clone()
     }
 
     /// The log lines written so far.
@@ -235,6 +247,12 @@ impl Job for Host {
             is_stopping: self.current_attempt.is_stopping || self.should_stop(),
             ..self.current_attempt.clone()
         }
+    }
+    fn run_totals(&self) -> RunTotals {
+        self.run_totals
+    }
+    fn pause(&self, reason: &str) {
+        self.pause.replace(Some(reason.to_owned()));
     }
     fn secret(&self, name: &str) -> Result<String, CallError> {
         self.check()?;

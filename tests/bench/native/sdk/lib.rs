@@ -19,8 +19,8 @@ pub use aedile_engine::wit::{
     Answer, Archive, AttemptInfo, BucketEntry, Compaction, Copied, Counts, DeleteOutcome,
     ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
     NewRecord, Node, NodeStatus, Object, ObjectKind, Operation, Put, ReadableStream,
-    ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response, RunInfo, RunTrigger,
-    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
+    ReclaimedParts, RecordPage, Refusal, Request, Reservation, Response, RunInfo, RunTotals,
+    RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject,
     StreamRecord, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 

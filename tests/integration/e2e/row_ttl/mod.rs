@@ -22,6 +22,7 @@ mod races;
 mod random_families;
 mod random_graphs;
 mod random_holds;
+mod random_results;
 mod random_runs;
 mod row_security;
 mod tables;

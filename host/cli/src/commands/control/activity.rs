@@ -8,6 +8,7 @@ use aedile_ops::format;
 use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
 use aedile_runtime::activity::LogExcerpt;
 use aedile_runtime::internal::RunDetail;
+use aedile_runtime::runs::is_interim;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
@@ -65,6 +66,7 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
             runs.extend(feed.poll(usize::MAX).await?);
             return Ok(runs
                 .drain(..)
+                .filter(|run| !is_interim(run))
                 .map(|run| as_json(&run).to_string())
                 .collect());
         }

@@ -185,7 +185,7 @@ pub(super) fn print(result: &Requested, verb: &str, timeout: Duration) {
                 None => format!("for its progress: aedile plugin logs {plugin} --follow"),
             });
             if let Some(last) = &request.last_run {
-                output::line(&format!("last tick: {}: {}", last.outcome, last.summary));
+                output::line(&format!("so far: {}: {}", last.outcome, last.summary));
             }
         }
     }
@@ -226,7 +226,7 @@ pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
         ),
         ("reason", request.reason),
         (
-            "last tick",
+            "result",
             last.map(|run| format!("{}: {}", run.outcome, run.summary)),
         ),
         (

@@ -1,8 +1,11 @@
 //! The `run` interface.
 
 use super::reply::Returned;
-use crate::bindings::generated::aedile::maintenance::run::{AttemptInfo, Host, Info, Trigger};
+use crate::bindings::generated::aedile::maintenance::run::{
+    AttemptInfo, Host, Info, RunTotals, Trigger,
+};
 use crate::run::context::Context;
+use crate::text::sanitize;
 
 impl Host for Context {
     fn input(&mut self) -> wasmtime::Result<Option<String>> {
@@ -19,5 +22,14 @@ impl Host for Context {
 
     fn attempt(&mut self) -> wasmtime::Result<AttemptInfo> {
         Ok(self.read("run.attempt", |host| host.current_attempt())?)
+    }
+
+    fn totals(&mut self) -> wasmtime::Result<RunTotals> {
+        Ok(self.read("run.totals", |host| host.run_totals())?)
+    }
+
+    fn pause(&mut self, mut reason: String) -> wasmtime::Result<()> {
+        self.mask.apply(&mut reason);
+        Ok(self.read("run.pause", |host| host.pause(&sanitize(&reason)))?)
     }
 }

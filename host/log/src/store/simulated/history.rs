@@ -1,4 +1,4 @@
-//! The history of a simulated database. It keeps every row, for the simulation's checks.
+//! The history of a simulated database. It prunes no row, for the simulation's checks.
 
 use async_trait::async_trait;
 
@@ -38,8 +38,9 @@ impl HistoryStore for Simulated {
         Ok(Vec::new())
     }
 
-    async fn delete(&self, _: &[i64]) -> Result<u64, LogError> {
-        Ok(0)
+    async fn delete(&self, ids: &[i64]) -> Result<u64, LogError> {
+        self.bounded(self.timeouts.small, self.database.delete_runs(ids.to_vec()))
+            .await
     }
 
     async fn index_state(&self) -> Result<IndexState, LogError> {

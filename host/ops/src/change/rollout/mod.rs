@@ -511,7 +511,8 @@ fn assess(course: &Course, report: &Report, poll: &Poll<'_>) -> (Rollout, bool) 
                 if let Some(error) = error {
                     verdict = Verdict::Failing(explain_failure(report, course, node, error));
                 }
-                pending |= if course.is_held && (error.is_some() || stored_failure.is_some()) {
+                let is_held = course.is_held && (error.is_some() || stored_failure.is_some());
+                pending |= if is_held || heartbeat.is_paused(&report.plugin) {
                     false
                 } else if let Some(last) = given_up {
                     poll.awaits_rollback(last, plugin)

@@ -52,7 +52,7 @@ impl Facts {
             let is_canary = later.canary > 0;
             let is_unchanged = in_force.as_ref() == Some(&later.schedule) && self.due.is_some();
             if !later.enabled || later.removed {
-                (self.due, self.waiting) = (None, None);
+                (self.due, self.waiting, self.paused) = (None, None, None);
             } else if !is_canary && !is_unchanged {
                 self.due = first_run(&later, last_run, rests_since);
                 in_force = Some(later.schedule);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ALERT_DELAY, GRACE, HealthState};
+use super::{ALERT_DELAY, GRACE, HealthState, LONG_PAUSE, LONGEST_PAUSE};
 use crate::model::elapsed;
 use crate::model::outcome::{RunOutcome, Signal};
 use crate::model::trigger::Items;
@@ -88,6 +88,26 @@ pub(super) struct Waiting {
     pub(super) text: String,
 }
 
+impl Waiting {
+    /// Begins or continues a wait, or ends it if there is no `text`.
+    fn update(wait: &mut Option<Self>, text: Option<String>, now: i64) -> Urgency {
+        let earlier = wait.take();
+        let since = earlier
+            .as_ref()
+            .map_or(now, |waiting| waiting.since.min(now));
+        *wait = text.map(|mut text| {
+            shorten(&mut text);
+            Self { since, text }
+        });
+        match (&earlier, &*wait) {
+            (earlier, current) if earlier == current => Urgency::None,
+            // The job is not late before the next periodic write.
+            (_, Some(_)) => Urgency::Periodic,
+            (_, None) => Urgency::Immediate,
+        }
+    }
+}
+
 /// What follows a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AfterTick {
@@ -120,6 +140,10 @@ pub(crate) enum Event {
     Active,
     /// A due run waits for this, or for nothing any more.
     Waiting(Option<String>),
+    /// A tick has paused its run for this, or has ended without a pause.
+    Paused(Option<String>),
+    /// No run is due.
+    Idle,
     Ticked(Tick),
     /// The job no longer exists.
     Removed,
@@ -149,6 +173,9 @@ pub(crate) struct Facts {
     pub(super) active_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) waiting: Option<Waiting>,
+    /// The pause that every tick since its start has asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) paused: Option<Waiting>,
     pub(super) last_attempt: Option<Attempt>,
     pub(super) last_success: Option<i64>,
     pub(crate) failure: Option<Failure>,
@@ -177,6 +204,12 @@ impl Facts {
         (elapsed(since, now) > GRACE).then_some(since)
     }
 
+    /// Since when every tick has paused, if that is too long.
+    pub(super) fn long_pause_since(&self) -> Option<i64> {
+        let since = self.paused.as_ref()?.since;
+        (elapsed(since, self.active_at?) >= LONGEST_PAUSE).then_some(since)
+    }
+
     /// Why the latest attempt has failed, if it belongs to this run.
     pub(crate) fn error_of(&self, run: &str) -> Option<&str> {
         let failure = self.failure.as_ref()?;
@@ -195,8 +228,10 @@ impl Facts {
                 Urgency::Immediate
             }
             Event::Active => self.activate(now),
-            Event::Waiting(text) => self.wait(text, now),
-            Event::Ticked(tick) => self.ticked(tick, now),
+            Event::Waiting(text) => Waiting::update(&mut self.waiting, text, now),
+            Event::Paused(text) => self.pause(text, now),
+            Event::Idle => Waiting::update(&mut self.waiting, None, now).max(self.pause(None, now)),
+            Event::Ticked(tick) => self.pause(None, now).max(self.ticked(tick, now)),
             Event::Removed => {
                 *self = Self::default();
                 Urgency::Immediate
@@ -225,21 +260,21 @@ impl Facts {
         urgency
     }
 
-    fn wait(&mut self, text: Option<String>, now: i64) -> Urgency {
-        let earlier = self.waiting.take();
-        let since = earlier
-            .as_ref()
-            .map_or(now, |waiting| waiting.since.min(now));
-        self.waiting = text.map(|mut text| {
-            shorten(&mut text);
-            Waiting { since, text }
-        });
-        match (&earlier, &self.waiting) {
-            (earlier, current) if earlier == current => Urgency::None,
-            // The job is not late before the next periodic write.
-            (_, Some(_)) => Urgency::Periodic,
-            (_, None) => Urgency::Immediate,
+    fn pause(&mut self, text: Option<String>, now: i64) -> Urgency {
+        let ended = self.long_pause_since().filter(|_| text.is_none());
+        if let Some(since) = ended.filter(|_| self.failure.is_none()) {
+            self.resolve_lateness(since, LONG_PAUSE, now);
         }
+        Waiting::update(&mut self.paused, text, now)
+    }
+
+    fn resolve_lateness(&mut self, since: i64, reason: &str, now: i64) {
+        self.resolved = Some(Incident {
+            state: HealthState::Late,
+            since,
+            until: now,
+            reason: reason.to_owned(),
+        });
     }
 
     fn activate(&mut self, now: i64) -> Urgency {
@@ -249,13 +284,7 @@ impl Facts {
             (self.due.max(self.active_at)).is_none_or(|since| elapsed(since, now) > FREQUENT);
         (self.active_at, self.waiting) = (Some(now), None);
         if let Some(since) = late_since {
-            let reason = "a due run started late".to_owned();
-            self.resolved = Some(Incident {
-                state: HealthState::Late,
-                since,
-                until: now,
-                reason,
-            });
+            self.resolve_lateness(since, "a due run started late", now);
         }
         if is_delayed {
             Urgency::Immediate
@@ -301,15 +330,6 @@ impl Facts {
         }
         self.items.add(items);
         shorten(&mut attempt.summary);
-        let previous = self
-            .last_attempt
-            .take()
-            .filter(|last| earlier.is_some() && last.result.succeeded);
-        if let Some(previous) =
-            previous.filter(|_| attempt.summary.is_empty() && attempt.result.succeeded)
-        {
-            attempt.summary = previous.summary;
-        }
         // A backlog may never end, so its early items cannot vouch for the later ones.
         let counted = if after_tick == AfterTick::SameRun {
             items
@@ -394,9 +414,14 @@ impl Attempt {
     }
 }
 
+/// Keeps the last clause if that is advice with a command.
 fn shorten(text: &mut String) {
-    if text.len() > MAX_TEXT {
-        text.truncate(text.floor_char_boundary(MAX_TEXT));
-        text.push('…');
+    if text.len() <= MAX_TEXT {
+        return;
     }
+    let is_advice =
+        |start: &usize| text[*start..].contains("`aedile ") && text.len() - start <= MAX_TEXT / 2;
+    let advice = text.rfind("; ").filter(is_advice).unwrap_or(text.len());
+    let end = text.floor_char_boundary(MAX_TEXT - (text.len() - advice));
+    text.replace_range(end..advice, "…");
 }

@@ -86,8 +86,11 @@ fn tick(run: &RunRecord) -> Option<Tick> {
             node: run.node.clone(),
             revision: detail.revision,
         },
+        items: Items {
+            done: detail.done,
+            failed: detail.failed,
+        },
         run: detail.run_id,
-        items: Items::of(run),
         after_tick: if RunOutcome::parse(&run.outcome).needs_operator() {
             AfterTick::Nothing
         } else {

@@ -22,6 +22,9 @@ use crate::model::elapsed;
 
 /// How long a due run may wait before its job is late. It exceeds the age that stored facts can have.
 const GRACE: Duration = Duration::from_secs(120);
+/// How long every tick may pause a run before its job is late. It exceeds a long weekend.
+const LONGEST_PAUSE: Duration = Duration::from_hours(4 * 24);
+const LONG_PAUSE: &str = "its run has been paused for four days";
 /// How long a failure that may pass raises no alert. The shipped alert rule has the same value.
 pub(crate) const ALERT_DELAY: Duration = Duration::from_secs(300);
 
@@ -33,7 +36,7 @@ pub(crate) const ALERT_DELAY: Duration = Duration::from_secs(300);
 pub enum HealthState {
     /// Its latest attempt did not succeed.
     Failing,
-    /// A due run has not started for two minutes.
+    /// A due run has not started for two minutes, or has been paused for four days.
     Late,
     /// Its latest attempt succeeded.
     Ok,
@@ -130,9 +133,9 @@ fn assess(job: Job, mut facts: Facts, now: i64) -> JobHealth {
         && facts.last_success < Some(run.since)
         && !failure.reason.contains(&run.run_id)
     {
-        failure.reason = format!("{}: {}", retry_advice(&run.run_id), failure.reason);
+        failure.reason = format!("{}; {}", failure.reason, retry_advice(&run.run_id));
     }
-    let awaited = facts.waiting.as_ref().map(|waiting| &waiting.text);
+    let awaited = (facts.waiting.as_ref().or(facts.paused.as_ref())).map(|waiting| &waiting.text);
     let (state, since, reason) = match (&facts.failure, facts.late_since(now)) {
         _ if job.is_off && !waits => (HealthState::Off, None, None),
         (Some(failure), _) => (
@@ -145,6 +148,9 @@ fn assess(job: Job, mut facts: Facts, now: i64) -> JobHealth {
             Some(due),
             Some("a due run has not started"),
         ),
+        (None, None) if let Some(since) = facts.long_pause_since() => {
+            (HealthState::Late, Some(since), Some(LONG_PAUSE))
+        }
         (None, None) if facts.last_attempt.is_some() => (HealthState::Ok, None, None),
         (None, None) => (HealthState::New, None, None),
     };

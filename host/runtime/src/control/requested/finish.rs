@@ -14,7 +14,7 @@ use super::{RequestedRun, RunState, plugin_of};
 use crate::control::ControlError;
 use crate::control::confirmed_write::is_confirmed;
 use crate::control::read::was_granted_writes;
-use crate::control::repetition::Repetition;
+use crate::control::repetition::is_idempotent;
 use crate::control::unsettled::{self, Doubt, UnsettledRun};
 
 /// Commands per proposal.
@@ -114,10 +114,10 @@ pub(crate) async fn end_cancelled(
     cancelled.retain(|request| !request.is_running(&leases));
     if !cancelled.is_empty() {
         let can_commit = was_granted_writes(&view.state, plugin);
-        if !Repetition::of_live(&view.state, plugin).is_some_and(Repetition::is_promised) {
-            for Pending { progress, .. } in &mut cancelled {
-                progress.note_abandoned_claim(&view.state, plugin, can_commit);
-            }
+        let is_idempotent = is_idempotent(&view.state, plugin);
+        for Pending { progress, .. } in &mut cancelled {
+            progress.note_abandoned_claim(&view.state, plugin, can_commit);
+            progress.may_have_committed &= !is_idempotent;
         }
         let now = log.database_now().await?;
         let outcomes = cancelled.iter().flat_map(|request| {

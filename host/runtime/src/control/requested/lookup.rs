@@ -98,8 +98,12 @@ impl Tables<'_> {
     /// # Errors
     /// The database fails.
     pub async fn explain(self, state: &State, runs: &mut [RequestedRun]) -> Result<(), LogError> {
-        let waits =
-            |run: &RequestedRun| matches!(run.state, RunState::Waiting | RunState::Retrying);
+        let waits = |run: &RequestedRun| {
+            matches!(
+                run.state,
+                RunState::Waiting | RunState::Retrying | RunState::Running
+            )
+        };
         if !runs.iter().any(waits) {
             return Ok(());
         }

@@ -370,6 +370,12 @@ impl Pending {
         self.stored.input.is_none() && self.stored.retry.is_none() && !self.is_damaged
     }
 
+    /// Whether its run may have had a tick before the current attempt.
+    pub(crate) fn has_begun(&self) -> bool {
+        let is_repeated = (self.stored.retry.as_ref()).is_some_and(|run| run.began.is_some());
+        is_repeated || self.progress.attempts > 1 || self.progress.last_run.is_some()
+    }
+
     /// Its id and the run that it retries, unless an earlier release may have used up that permission.
     pub(crate) fn retried(&self) -> Option<(String, RetriedRun)> {
         let run = self.stored.retry.clone()?;
@@ -474,7 +480,7 @@ impl Pending {
             .as_ref()
             .filter(|_| may_have_committed && state.is_final());
         let reason = match (unsettled.map(|run| retry_advice(&run.id)), reason) {
-            (Some(advice), Some(reason)) => Some(format!("{advice}: {reason}")),
+            (Some(advice), Some(reason)) => Some(format!("{reason}; {advice}")),
             (advice, reason) => advice.or(reason),
         };
         RequestedRun {

@@ -94,9 +94,9 @@ impl<B: Backend> Account<B> {
     /// Closes or resets a session, in a task that both the tick and the term join. A connection that
     /// is kept for the next tick ends with the term at the latest.
     pub(crate) fn end_session(&self, runtime: &Handle, session: Session) {
-        let guards = self.guards.clone();
+        let (guards, is_paused) = (self.guards.clone(), self.waits.paused().is_some());
         let keeper = self.closing.track_future(async move {
-            if guards.backend.is_dry_run() || guards.authority().is_err() {
+            if is_paused || guards.backend.is_dry_run() || guards.authority().is_err() {
                 session.close().await;
                 return None;
             }
@@ -129,7 +129,17 @@ impl<B: Backend> Account<B> {
                 reason,
             }),
             (None, Some(wait)) if may_wait && can_follow_wait(end) => TickOutcome::waiting(wait),
-            (None, _) => describe(end).with_sql_warnings(self.notes.sql_warnings()),
+            (None, _) => self.as_reported(end),
+        }
+    }
+
+    /// The outcome that the plugin has asked for.
+    fn as_reported(&self, end: &TickEnd) -> TickOutcome {
+        let has_report = matches!(end, TickEnd::Done(_) | TickEnd::More(_));
+        match self.waits.paused().filter(|_| has_report) {
+            Some(pause) if self.guards.backend.is_dry_run() => TickOutcome::would_wait(pause),
+            Some(pause) => TickOutcome::waiting(pause.clone()),
+            None => describe(end).with_sql_warnings(self.notes.sql_warnings()),
         }
     }
 }

@@ -18,6 +18,8 @@ pub(crate) struct Waits {
     turn: Mutex<Option<Turn>>,
     /// What the previous tick has waited for in vain, and the signal that this one has got it.
     earlier: OnceLock<(WaitCause, CancellationToken)>,
+    /// The pause that the plugin has asked for.
+    pause: OnceLock<Wait>,
     pub(in crate::host) time: WaitedTime,
 }
 
@@ -48,6 +50,15 @@ impl Waits {
     /// Takes the current wait, which then explains no later failure.
     pub(in crate::host) fn take(&self) -> Option<Wait> {
         lock(&self.current).take()
+    }
+
+    /// Notes a call of `run.pause`. The first reason counts.
+    pub(in crate::host) fn pause(&self, reason: &str) {
+        self.pause.get_or_init(|| Wait::pause(reason));
+    }
+
+    pub(in crate::host) fn paused(&self) -> Option<&Wait> {
+        self.pause.get()
     }
 
     pub(crate) fn take_turn(&self) -> Option<Turn> {

@@ -25,6 +25,8 @@ pub(crate) enum Event {
     Interrupted,
     /// It succeeded, and has more work.
     More,
+    /// It has paused the run, whose attempt goes on.
+    Paused,
     /// It failed, or its node did. It asked for at least this delay.
     Failed(Duration),
     Rejected,
@@ -80,6 +82,7 @@ impl Attempts {
             (Event::Interrupted, _) if !self.has_begun() => (Phase::Retrying, 0),
             (Event::NotStarted | Event::Interrupted, _) => return self,
             (Event::More, _) => (Phase::Continuing, 0),
+            (Event::Paused, _) => (Phase::Continuing, self.used),
             (Event::Failed(_) | Event::Rejected, None) => (Phase::Retrying, 0),
             (Event::Failed(_), Some(_)) => (Phase::Retrying, self.used.saturating_add(1)),
             (Event::Rejected, Some(_)) => (Phase::Retrying, u32::MAX),
@@ -140,7 +143,7 @@ impl Ending {
 
 #[cfg(test)]
 mod tests {
-    use super::Event::{Interrupted, More, NotStarted, Rejected};
+    use super::Event::{Interrupted, More, NotStarted, Paused, Rejected};
     use super::*;
 
     const FAILED: Event = Event::Failed(Duration::ZERO);
@@ -173,6 +176,11 @@ mod tests {
             ),
             (&[Rejected], Some((Ending::Exhausted, 0))),
             (&[FAILED, More, Interrupted, NotStarted], None),
+            (&[Paused], None),
+            (
+                &[FAILED, Paused, FAILED, Paused, FAILED],
+                Some((Ending::Exhausted, 0)),
+            ),
         ] {
             let ending = after(events, LIMITS).ending(LIMITS, Duration::from_secs(40));
             assert_eq!(

@@ -54,6 +54,7 @@ impl Runner {
         run.may_have_committed |= ticked.noted.may_have_committed();
         let is_in_doubt = match ticked.status().settlement() {
             Settlement::Continue | Settlement::Postpone => return None,
+            Settlement::Wait if ticked.end.pause().is_some() => ticked.noted.has_unknown_commit,
             Settlement::Complete => ticked.items().all_failed() && ticked.noted.has_unknown_commit,
             _ => run.may_have_committed,
         };
@@ -96,14 +97,17 @@ impl Runner {
         }
         let (run_id, outcome) = (run.identity.id.as_str(), RunOutcome::Failed);
         let report = if run.may_have_committed {
-            format!("{}: {cause}", retry_advice(run_id))
+            format!("{cause}; {}", retry_advice(run_id))
         } else {
             cause.to_owned()
         };
         self.health
             .given_up(loaded, Some(run_id), outcome, report.clone())
             .await;
-        let detail = RunDetail::of_end(run.identity, RunTrigger::Pass, run.may_have_committed);
+        let detail = RunDetail {
+            totals: self.totals_of(&run.identity),
+            ..RunDetail::of_end(run.identity, RunTrigger::Pass, run.may_have_committed)
+        };
         self.runs
             .given_up(loaded, outcome, report.clone(), detail)
             .await;

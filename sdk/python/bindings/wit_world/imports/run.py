@@ -57,6 +57,16 @@ class AttemptInfo:
     has_sent: bool
     is_stopping: bool
 
+@dataclass
+class RunTotals:
+    """
+    What the earlier ticks of a run have done, in all of its attempts.
+    """
+    done: int
+    failed: int
+    changed_rows: int
+    at_least: bool
+
 
 def input() -> Optional[str]:
     """
@@ -88,6 +98,23 @@ def current_trigger() -> Trigger:
 def attempt() -> AttemptInfo:
     """
     The tick's attempt, as it is now. It stores nothing, and needs no grant.
+    
+    Since Aedile 0.2.0.
+    """
+    raise NotImplementedError
+def totals() -> RunTotals:
+    """
+    The run's totals before this tick; zero in a dry run. A tick that calls this must describe
+    the whole run in its summary, because the host then adds no totals to it. Needs no grant.
+    
+    Since Aedile 0.2.0.
+    """
+    raise NotImplementedError
+def pause(reason: str) -> None:
+    """
+    Says that the run must wait, and why. Return a report next. Unless the tick fails, it is then
+    neither a success nor a failure: the host closes its connections, and continues the run with
+    another tick after 1 to 15 s, whatever `more` says. Needs no grant.
     
     Since Aedile 0.2.0.
     """
