@@ -3,8 +3,10 @@
 //! The host has masked the node's secrets. A server may also quote the request, whose URL, headers
 //! and body no message may reveal.
 
-use aedile_endpoint::{one_line, origin};
+use aedile_endpoint::one_line;
 use aedile_plugin::Request;
+
+use crate::location::after_origin;
 
 const MAX_BYTES: usize = 300;
 /// Shorter words would also match ordinary text.
@@ -31,7 +33,7 @@ pub(crate) fn describe(request: &Request, body: &[u8]) -> String {
 
 /// The longest first, because one can contain another.
 fn private_words<'a>(request: &'a Request, body: &'a str) -> Vec<&'a str> {
-    let target = &request.url[origin(&request.url).map_or(0, str::len)..];
+    let target = after_origin(&request.url);
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let headers = request.headers.iter().filter(|header| {
         let is_public = |name: &&str| header.name.eq_ignore_ascii_case(name);

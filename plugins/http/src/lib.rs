@@ -2,8 +2,10 @@
 
 mod config;
 mod excerpt;
+mod location;
 mod once;
 mod pause;
+mod redirect;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -12,19 +14,15 @@ use std::time::Duration;
 
 use aedile_endpoint::DRY_RUN;
 use aedile_plugin::{
-    CallError, Declaration, ErrorKind, Failure, Host, HttpOptions, Plugin, Redirects, Report,
-    Request, Retry, duration,
+    CallError, Declaration, ErrorKind, Failure, Host, Plugin, Report, Request, Retry, duration,
 };
 
 pub use crate::config::Config;
+use crate::redirect::Ending;
 use crate::status::Verdict;
 
 /// A tick has used less than this of its wall limit when it starts, so a timeout may equal the limit.
 const START_UP: Duration = Duration::from_secs(5);
-const READABLE_BODY: HttpOptions = HttpOptions {
-    redirects: Redirects::Follow,
-    decompress: true,
-};
 
 /// The plugin.
 #[derive(Debug)]
@@ -99,16 +97,14 @@ impl Call<'_> {
 
     fn send(&self, host: &mut impl Host) -> Result<Report, Failed> {
         let (config, request) = (self.config, &self.request);
-        let response = if config.reads_body() {
-            let exchanged = host.http_exchange(request, READABLE_BODY);
-            exchanged.map(|exchanged| exchanged.response)
-        } else {
-            host.http_send(request)
-        };
-        let response = response.map_err(|error| Failed {
+        let ending = redirect::exchange(host, request, config.reads_body());
+        let ending = ending.map_err(|error| Failed {
             failure: name_timeout(error).into(),
             status: None,
         })?;
+        let Ending::Answered { response, declined } = ending else {
+            return Ok(postponed());
+        };
         let now = self.started + self.wall.saturating_sub(host.wall_left());
         let answer = format!("{} answered {}", self.target(), response.status);
         let is_invented = self.is_dry_run && response.body.is_empty();
@@ -126,8 +122,13 @@ impl Call<'_> {
                 Failure::Reject(format!("{answer}, which is not in `accepted-statuses`"))
             }
         };
+        let (Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) = &mut failure;
+        if let Some(target) = declined {
+            let target = location::describe(request, &target);
+            *reason +=
+                &format!("; it redirects to {target} as a GET, so check `url` and the login");
+        }
         if config.show_response {
-            let (Failure::Reject(reason) | Failure::Retry(Retry { reason, .. })) = &mut failure;
             *reason += &excerpt::describe(request, &response.body);
         }
         let status = Some(response.status);
@@ -139,6 +140,14 @@ fn success(summary: String) -> Report {
     Report {
         summary,
         done: 1,
+        ..Report::idle()
+    }
+}
+
+/// Leaves the request to the next tick.
+fn postponed() -> Report {
+    Report {
+        more: true,
         ..Report::idle()
     }
 }

@@ -4,7 +4,7 @@ use aedile_marks::{Marker, Progress, digest};
 use aedile_plugin::{Failure, Host, Report, Request, Retry};
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, Failed, success};
+use crate::{Call, Failed, postponed, success};
 
 /// The statuses with which a server asks for the same request again.
 const TRY_AGAIN: [u16; 4] = [408, 425, 429, 503];
@@ -81,10 +81,7 @@ pub(crate) fn send(host: &mut impl Host, run: &str, call: &Call<'_>) -> Result<R
     call.observe_pause(host)?;
     // A request that is cut off would be in doubt.
     if host.current_attempt().is_stopping {
-        return Ok(Report {
-            more: true,
-            ..Report::idle()
-        });
+        return Ok(postponed());
     }
 
     let due = Delivery {
@@ -94,6 +91,10 @@ pub(crate) fn send(host: &mut impl Host, run: &str, call: &Call<'_>) -> Result<R
     let sent = due.with(Latest::Sent);
     marker.announce(host, &due, &sent)?;
     let Failed { failure, status } = match call.send(host) {
+        Ok(report) if report.more => {
+            marker.note(host, &due);
+            return Ok(report);
+        }
         Ok(report) => {
             marker.finish(host, &sent);
             return Ok(report);

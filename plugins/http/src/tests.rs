@@ -1,4 +1,5 @@
 mod once;
+mod redirects;
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! The job `http` against a real socket.
 
 mod once;
+mod redirects;
 
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::Kind;

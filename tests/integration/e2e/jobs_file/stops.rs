@@ -74,6 +74,23 @@ async fn a_post_finishes_under_its_lease_while_an_idempotent_one_is_interrupted(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_post_that_is_redirected_during_a_stop_is_left_to_the_next_leader() {
+    let api = Api::start();
+    let project = with_hooks(&api).await;
+    let leader = project.site.leader("a").await;
+    let id = project.request("http.once");
+    let first = api.receive(&["/once"]).await;
+    let _successor = project.site.node("b");
+    leader.signal(Signal::SIGTERM);
+    logged(&leader, FINISHING).await;
+    let moved = "307 Moved\r\nLocation: /moved";
+    first.reply(moved).await;
+    api.receive(&["/once"]).await.reply(moved).await;
+    api.receive(&["POST /moved"]).await.reply("200 OK").await;
+    assert_eq!(project.outcome(0, &id)["run"]["node"], "b");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_pass_finishes_its_post_unless_a_second_signal_comes() {
     let api = Api::start();
     let project = with_hooks(&api).await;

@@ -46,14 +46,16 @@ async fn the_answer_to_the_request_itself_decides_whether_it_is_in_doubt() {
     let api = Api::start();
     let project = deployed(&api, "on-demand = true, attempts = 1").await;
     let _leader = project.site.leader("a").await;
+    let unlisted = Api::start();
+    let to_unlisted = format!("308 Moved\r\nLocation: {}", unlisted.url());
     for (answers, is_in_doubt) in [
         (&["401 Unauthorized"][..], false),
         (&["503 Unavailable"], false),
         (&["307 Moved\r\nLocation: /other", "429 Slow Down"], false),
-        (
-            &["303 See Other\r\nLocation: /result", "503 Unavailable"],
-            true,
-        ),
+        (&[&*to_unlisted], false),
+        (&["301 Moved\r\nLocation: /other"], true),
+        (&["302 Found\r\nLocation: /login"], true),
+        (&["303 See Other\r\nLocation: /result"], true),
         (&["409 Conflict"], true),
     ] {
         let queued = project.plugin(&["run", JOB, "--force"]);
@@ -64,6 +66,7 @@ async fn the_answer_to_the_request_itself_decides_whether_it_is_in_doubt() {
         let found = &failed["request"]["may_have_committed"];
         assert_eq!(*found, is_in_doubt, "{answers:?}");
     }
+    unlisted.assert_idle();
     api.assert_idle();
 }
 
