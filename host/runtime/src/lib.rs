@@ -191,7 +191,7 @@ pub mod internal {
     pub use aedile_database::ErrorKind as DatabaseErrorKind;
 
     // Dry runs and plugin tests.
-    pub use crate::model::not_exercised::PREPARED_WRITES;
+    pub use crate::model::not_exercised::{PREPARED_WRITES, shown_result};
     pub use crate::plan::preflight::{Preflight, PreflightCause, PreflightParts, preflight_with};
     pub use crate::plan::run::{PlannedPass, plan_pass};
     pub use crate::trial::measure::measure_scenario;

@@ -118,6 +118,7 @@ async fn a_poller_is_tested_on_scripted_responses() {
         json!(["done", "done", "retry", "done", "done"])
     );
     assert_eq!(report["output"][2]["text"], "got 5 bytes");
+    assert_eq!(report["ticks"][0]["unseen"], json!([]));
     assert_eq!(report["not_exercised"], json!([]));
     let bench = "bench --runs 2 --responses DIR/responses";
     assert_eq!(author.job(0, bench, "poll")["outcome"], "done");
@@ -192,7 +193,8 @@ async fn an_invented_response_fails_a_canary_only_if_the_live_version_accepts_it
     assert_eq!(column(&gaps, "source"), json!(["records", "http"]));
     assert_eq!(column(&gaps, "failure"), json!([null, "empty"]));
 
-    author.job(0, deploy, "lenient-poll");
+    let lenient = author.job(0, deploy, "lenient-poll");
+    assert_eq!(lenient["preflight"]["unseen"], json!(["http"]));
     assert_eq!(
         author.job(6, &canary, "poll")["verdict"]["state"],
         "rolled-back"

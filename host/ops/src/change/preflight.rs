@@ -122,6 +122,7 @@ impl<'a> Preflights<'a> {
         services.databases.clone_from(&cluster.databases);
         services.http.clone_from(&cluster.http);
         services.secrets.clone_from(&cluster.secrets);
+        services.standby = aedile_builtins::standby();
         services.proposed_configs.clone_from(&self.proposed);
         let tried = preflight_with(candidate, Some(name), &options, parts, services, self.cause);
         Box::pin(tried).await.map_err(|error| match error {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::backend::{ClockJump, DatabaseTime};
 use crate::model::error::chain;
-use crate::model::not_exercised::NotExercised;
+use crate::model::not_exercised::{DataSource, NotExercised};
 use crate::model::orphan::{Orphan, is_note};
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::operation_name;
@@ -210,6 +210,13 @@ impl Dry {
     pub(crate) fn has_invented(&self, plugin: &str) -> bool {
         let answers = &self.scratch().effects.answers;
         answers.get(plugin).is_some_and(Answers::has_invented)
+    }
+
+    /// See [`Answers::unseen`].
+    pub(crate) fn unseen(&self, plugin: &str, is_builtin: bool) -> Vec<DataSource> {
+        let answers = &self.scratch().effects.answers;
+        let answers = answers.get(plugin);
+        answers.map_or_else(Vec::new, |answers| answers.unseen(is_builtin))
     }
 
     /// Notes a request that had no scripted response.

@@ -32,6 +32,10 @@ pub(crate) struct Answers {
     pub(crate) ends_in_mistake: bool,
     /// What the operator should know of its calls before it runs, in their order.
     pub(crate) remarks: Vec<String>,
+    /// Whether it has read its run's id, which tells it that this is a dry run.
+    pub(crate) has_read_run: bool,
+    /// Whether it has been told that there are no jobs. That can be true, so it excuses no failure.
+    pub(crate) lacks_health: bool,
     invented: BTreeMap<DataSource, Invented>,
 }
 
@@ -96,6 +100,18 @@ impl Answers {
         !self.invented.is_empty()
     }
 
+    /// The invented answers on which the plugin's summary and counts may rest.
+    ///
+    /// A built-in module is written for this host's dry runs, so it allows for them once it knows that
+    /// it is in one. Any other may have read the id only to use it as a key.
+    pub(crate) fn unseen(&self, is_builtin: bool) -> Vec<DataSource> {
+        if is_builtin && self.has_read_run {
+            return Vec::new();
+        }
+        let health = self.lacks_health.then_some(DataSource::Health);
+        self.invented.keys().copied().chain(health).collect()
+    }
+
     /// Whether a correct plugin might have failed on them.
     pub(crate) fn excuse_failure(&self) -> bool {
         self.has_invented() && !self.ends_in_mistake
@@ -131,5 +147,28 @@ impl Answers {
             let (position, detail) = &invented.command;
             commands[*position].detail = format!("{detail}; {gap}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_built_in_module_that_knows_of_the_dry_run_allows_for_invented_answers() {
+        let mut answers = Answers::default();
+        assert_eq!(answers.unseen(false), []);
+        let command = PlannedCommand {
+            plugin: String::new(),
+            command: String::new(),
+            detail: String::new(),
+        };
+        answers.invent(NotExercised::new(DataSource::Http, ""), 0, &mut [command]);
+        answers.lacks_health = true;
+        let both = [DataSource::Http, DataSource::Health];
+        assert_eq!(answers.unseen(true), both);
+        answers.has_read_run = true;
+        assert_eq!(answers.unseen(false), both);
+        assert_eq!(answers.unseen(true), []);
     }
 }

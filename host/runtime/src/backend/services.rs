@@ -131,6 +131,11 @@ impl Services {
         }
     }
 
+    /// Whether these bytes are one of the [built-in modules](Self::standby) that run by command.
+    pub(crate) fn is_standby(&self, module: &[u8]) -> bool {
+        self.standby.iter().any(|builtin| *builtin.bytes == *module)
+    }
+
     pub(crate) fn listings(&self) -> Listings {
         Listings::new(
             self.http.plugins(),

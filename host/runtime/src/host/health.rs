@@ -29,6 +29,9 @@ impl<B: Backend> PluginHost<B> {
         limit: u32,
     ) -> Result<Vec<wit::JobHealth>, BackendError> {
         let Some(cache) = &self.tasks.health else {
+            if let Some(dry) = self.guards.backend.dry() {
+                dry.note_answers(&self.plugin, |answers| answers.lacks_health = true);
+            }
             return Ok(Vec::new());
         };
         let known = lock(&cache.last_answer).clone();

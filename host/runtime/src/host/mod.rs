@@ -537,6 +537,9 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     async fn current_run(&mut self) -> Reply<RunInfo> {
+        if let Some(dry) = self.guards.backend.dry() {
+            dry.note_answers(&self.plugin, |answers| answers.has_read_run = true);
+        }
         self.read_run().await
     }
 

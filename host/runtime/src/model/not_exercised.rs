@@ -27,6 +27,33 @@ pub enum DataSource {
     Sql,
     /// The value of a named secret.
     Secrets,
+    /// The health of the jobs.
+    Health,
+}
+
+impl DataSource {
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Records => "records",
+            Self::Http => "HTTP responses",
+            Self::Input => "an input",
+            Self::Sql => "SQL results",
+            Self::Secrets => "secrets",
+            Self::Health => "the jobs' health",
+        }
+    }
+}
+
+/// What to show as the result of a dry run's tick: its summary, unless that rests on `unseen` data.
+pub fn shown_result(summary: &str, unseen: &[DataSource]) -> String {
+    if unseen.is_empty() {
+        return summary.to_owned();
+    }
+    let nouns = Vec::from_iter(unseen.iter().map(|source| source.noun()));
+    format!(
+        "result unknown: the dry run could not see {}, and invented the answers",
+        nouns.join(" or ")
+    )
 }
 
 /// Code of a plugin that a dry run could not run on real data.
@@ -67,13 +94,7 @@ impl NotExercised {
 
 impl fmt::Display for NotExercised {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let data = match self.source {
-            DataSource::Records => "records",
-            DataSource::Http => "HTTP responses",
-            DataSource::Input => "an input",
-            DataSource::Sql => "SQL results",
-            DataSource::Secrets => "secrets",
-        };
+        let data = self.source.noun();
         write!(f, "{INTRODUCTION}{data} was not exercised: {}", self.reason)?;
         match &self.failure {
             Some(failure) => write!(f, "; its tick then failed: {failure}"),

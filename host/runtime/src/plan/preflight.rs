@@ -8,7 +8,7 @@ use aedile_log::{Reader, View};
 use aedile_storage::Store;
 use futures_util::future::BoxFuture;
 
-use super::run::{DryRun, PlanParts, close, report_of};
+use super::run::{DryRun, PlanParts, close};
 use super::{NotExercised, Plan, TickReport};
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
@@ -168,6 +168,7 @@ async fn load_and_tick(
         ..candidate.settings
     };
     let origin = "preflight".to_owned();
+    let is_builtin = services.is_standby(&candidate.bytes);
     let mut loaded = load(
         &engine,
         candidate.bytes,
@@ -177,6 +178,7 @@ async fn load_and_tick(
     )
     .await
     .map_err(|failure| PreflightError::Refused(failure.text))?;
+    Arc::make_mut(&mut loaded).is_builtin = is_builtin;
     if let Some(name) = name {
         name.clone_into(&mut Arc::make_mut(&mut loaded).name);
     }
@@ -187,7 +189,7 @@ async fn load_and_tick(
     }
     let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
     let ticked = run.tick(&loaded).await;
-    let report = report_of(&loaded, &ticked);
+    let report = run.report_of(&loaded, &ticked);
     let remarks = run.take_remarks(loaded.name());
     let held = run.announced_hold(loaded.name());
     let result = PluginPass {

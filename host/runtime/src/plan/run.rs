@@ -21,6 +21,7 @@ use crate::control::stop_file;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
+use crate::model::not_exercised::shown_result;
 use crate::model::options::RuntimeOptions;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::scheduler::{LeaderIdentity, PluginPass, TickResult, Ticker, drain, left_over, tick};
@@ -200,23 +201,14 @@ pub(super) struct DryRun {
     reports: BTreeMap<String, TickReport>,
 }
 
-pub(super) fn report_of(loaded: &LoadedPlugin, ticked: &TickResult) -> TickReport {
-    TickReport {
-        plugin: loaded.name().to_owned(),
-        summary: match ticked.end.failure {
-            None => ticked.end.text.clone(),
-            Some(_) => String::new(),
-        },
-        log: ticked.noted.clone().into_detail().log,
-    }
-}
-
 impl Ticker for DryRun {
     async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
         let (tasks, identity) = (&self.tasks, &self.identity);
         let ticked = tick(tasks, loaded, identity, control(), |_| Ok(())).await;
-        let first = self.reports.entry(loaded.name().to_owned());
-        first.or_insert_with(|| report_of(loaded, &ticked));
+        if !self.reports.contains_key(loaded.name()) {
+            let report = self.report_of(loaded, &ticked);
+            self.reports.insert(loaded.name().to_owned(), report);
+        }
         ticked
     }
 }
@@ -261,6 +253,21 @@ impl DryRun {
             until,
             reports: BTreeMap::new(),
         })
+    }
+
+    /// Reports the tick that a plugin has just ended.
+    pub(super) fn report_of(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> TickReport {
+        let backend = &self.tasks.guards.backend;
+        let unseen = backend.unseen(loaded.name(), loaded.is_builtin);
+        TickReport {
+            plugin: loaded.name().to_owned(),
+            summary: match ticked.end.failure {
+                None => shown_result(&ticked.end.text, &unseen),
+                Some(_) => String::new(),
+            },
+            unseen,
+            log: ticked.noted.clone().into_detail().log,
+        }
     }
 
     /// What the operator should know of a plugin's calls so far.

@@ -12,7 +12,7 @@ use super::runner::Runner;
 use super::scenario::Scenario;
 use super::{Subject, TestEnvironment, TrialError};
 use crate::backend::{Answers, Backend as _};
-use crate::model::not_exercised::NotExercised;
+use crate::model::not_exercised::{DataSource, NotExercised};
 use crate::model::outcome::RunOutcome;
 use crate::scheduler::TickResult;
 
@@ -55,6 +55,9 @@ pub struct Measured {
     pub outcome: String,
     /// The first tick's summary or error message.
     pub text: String,
+    /// The invented answers on which that summary rests. With any, it is no result.
+    #[serde(default)]
+    pub unseen: Vec<DataSource>,
     /// Median CPU time per tick, in microseconds.
     pub cpu_us: f64,
     /// 99th percentile of CPU time per tick, in microseconds.
@@ -141,6 +144,9 @@ async fn measure_runs(
         if run == 0 {
             measured.outcome = ticked.end.outcome.to_string();
             measured.text = ticked.end.text.clone();
+            if ticked.end.failure.is_none() {
+                measured.unseen = answers.unseen(runner.loaded.is_builtin);
+            }
             measured.boundary = boundary;
             not_exercised = answers.not_exercised(measured.failed().then_some(&measured.text));
         }

@@ -37,6 +37,7 @@ use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::services::Services;
+use crate::model::not_exercised::DataSource;
 use crate::model::orphan::OrphanOptions;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
@@ -106,6 +107,9 @@ pub struct TrialTick {
     pub counters: BTreeMap<String, u64>,
     /// Gauge values.
     pub gauges: BTreeMap<String, f64>,
+    /// The invented answers on which its summary and counts rest. With any, those are no result.
+    #[serde(default)]
+    pub unseen: Vec<DataSource>,
 }
 
 /// An injected fault that changed the final state.

@@ -25,6 +25,7 @@ use crate::control::check_input;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::host::sql::tally::STATEMENT;
 use crate::model::entropy::{Entropy, tick_seed};
+use crate::model::not_exercised::DataSource;
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
 use crate::source::{GrantSource, LoadedPlugin, load};
@@ -50,7 +51,8 @@ pub fn test_scenario<'a>(
     scenario: Scenario,
 ) -> BoxFuture<'a, Result<TestReport, TrialError>> {
     Box::pin(async move {
-        let runner = Runner::in_scenario(environment, subject, scenario).await?;
+        let mut runner = Runner::in_scenario(environment, subject, scenario).await?;
+        Arc::make_mut(&mut runner.loaded).is_builtin = services.is_standby(&subject.bytes);
         Ok(runner.with_services(services.clone()).run(attacks).await)
     })
 }
@@ -60,7 +62,8 @@ pub fn test_scenario<'a>(
 struct RunResult {
     /// The final cycle of states, usually just one; or those from the last required tick on.
     rest: Vec<World>,
-    ticks: Vec<TickResult>,
+    /// Each with the invented answers on which its report may rest.
+    ticks: Vec<(TickResult, Vec<DataSource>)>,
     journal: SharedJournal,
     tasks: Arc<TermTasks<Dry>>,
     /// Why the run did not converge.
@@ -69,7 +72,10 @@ struct RunResult {
 
 impl RunResult {
     fn changed_rows(&self) -> u64 {
-        self.ticks.iter().map(|tick| tick.noted.changed_rows).sum()
+        self.ticks
+            .iter()
+            .map(|(tick, _)| tick.noted.changed_rows)
+            .sum()
     }
 }
 
@@ -285,7 +291,9 @@ impl<'a> Runner<'a> {
                     ticked = twin;
                 }
             }
-            ended.ticks.push(ticked.clone());
+            let backend = &ended.tasks.guards.backend;
+            let unseen = backend.unseen(self.loaded.name(), self.loaded.is_builtin);
+            ended.ticks.push((ticked.clone(), unseen));
             if lock(&ended.journal).stopped && !disturbed {
                 // Continue as a new leader. This applies after a lost response too, since
                 // the old leader may have deferred an object.
@@ -421,6 +429,7 @@ impl<'a> Runner<'a> {
         let failed_tick = baseline
             .ticks
             .last()
+            .map(|(tick, _)| tick)
             .filter(|tick| tick.end.failure.is_some());
         let journal = lock(&baseline.journal);
         TestReport {
@@ -526,7 +535,7 @@ fn compare_runs(baseline: &RunResult, other: &RunResult) -> Option<String> {
     difference(expected, found)
 }
 
-fn tick_report(ticked: &TickResult) -> TrialTick {
+fn tick_report((ticked, unseen): &(TickResult, Vec<DataSource>)) -> TrialTick {
     TrialTick {
         outcome: ticked.end.outcome.to_string(),
         text: ticked.end.text.clone(),
@@ -536,5 +545,9 @@ fn tick_report(ticked: &TickResult) -> TrialTick {
         effects: ticked.effects,
         counters: ticked.counters.clone(),
         gauges: ticked.gauges.clone(),
+        unseen: match ticked.end.failure {
+            None => unseen.clone(),
+            Some(_) => Vec::new(),
+        },
     }
 }

@@ -33,7 +33,9 @@ async fn a_failure_and_its_recovery_reach_the_receiver_although_the_leader_is_ki
         "[[job]]\nname = '{JOB}'\nschedule.on-demand = true\nconfig.url = '{}'\n",
         service.url()
     );
-    project.apply(0, &(job + &notifier(&receiver.url(), "json")), &["--yes"]);
+    let applied = project.apply(0, &(job + &notifier(&receiver.url(), "json")), &["--yes"]);
+    let preflights = each(&applied["jobs"], "preflight");
+    assert_eq!(each(&preflights, "unseen"), json!([[], []]));
     let run_job = async |status: &str, code| {
         let request = project.request(JOB);
         service.receive(&[]).await.reply(status).await;
@@ -46,6 +48,15 @@ async fn a_failure_and_its_recovery_reach_the_receiver_although_the_leader_is_ki
     let unanswered = receiver.receive(&[JOB, "404"]).await;
     let failure = body(&unanswered)["events"].take();
     assert_eq!(each(&failure, "event"), json!(["failing"]));
+    // A dry run has no health to report.
+    let reports = project.site.command(0, &["plan"])["reports"].take();
+    let planned = reports.as_array().unwrap().last().unwrap();
+    assert!(
+        planned["unseen"]
+            .as_array()
+            .unwrap()
+            .contains(&json!("health"))
+    );
     first.crash();
 
     for status in ["503 Service Unavailable", "200 OK"] {

@@ -31,6 +31,8 @@ pub(super) enum Step {
     /// Starts again until the steps before it have run this often.
     Times(u32),
     Trap,
+    /// Makes this the tick's summary.
+    Summary(&'static str),
     /// Writes two values to the key `cursor`, so that each tick changes it. It needs [`job_with_keys`].
     SaveCursor,
 }
@@ -68,6 +70,14 @@ impl Step {
         };
         match self {
             Self::Trap => "unreachable".to_owned(),
+            Self::Summary(text) => {
+                let (at, length) = (4096 + data.len(), text.len());
+                data.push_str(text);
+                format!(
+                    "(i32.store (i32.const 1032) (i32.const {at}))
+                     (i32.store (i32.const 1036) (i32.const {length}))"
+                )
+            }
             Self::SaveCursor => {
                 const KEY: &str = "aedile/kv/job/cursor";
                 let (at, length) = (4096 + data.len(), KEY.len());

@@ -259,6 +259,40 @@ async fn a_dry_run_finds_mistakes_but_excuses_invented_results_and_outages() {
     assert_eq!(fixture.raw.tables().await.unwrap(), ["account"]);
 }
 
+#[tokio::test]
+async fn a_summary_is_shown_only_if_no_answer_was_invented() {
+    const SUMMARY: &str = "the plugin's own figure";
+    let fixture = Fixture::standalone().await;
+    let shell = &fixture.shell;
+    for (step, unseen) in [(Query(READ), json!([])), (Autocommit(ADD), json!(["sql"]))] {
+        let (steps, is_shown) = ([step, Summary(SUMMARY)], unseen == json!([]));
+        let preview = fixture.prepare(&steps, "--dry-run");
+        fixture.deploy(&steps, "--every 2h");
+        let preview = format!("{preview} --every 3h");
+        for (command, tick) in [(&*preview, "/preflight"), ("plan", "/reports/0")] {
+            let report = shell.json(command);
+            assert_eq!(report.pointer(tick).unwrap()["unseen"], unseen, "{command}");
+            for output in [report.to_string(), shell.aedile(0, command)] {
+                assert_eq!(output.contains(SUMMARY), is_shown, "{output}");
+            }
+        }
+    }
+
+    let scratch = format!("--database app={}", fixture.app.path().unwrap().display());
+    for (flags, unseen) in [("", json!(["sql"])), (&scratch, json!([]))] {
+        let test = format!("plugin test job.wasm {flags}");
+        let tick = shell.json(&test)["ticks"][0].take();
+        assert_eq!((&tick["unseen"], &tick["text"]), (&unseen, &json!(SUMMARY)));
+        assert_eq!(
+            shell.aedile(0, &test).contains(SUMMARY),
+            unseen == json!([])
+        );
+    }
+    let bench = "plugin bench job.wasm --runs 1";
+    assert_eq!(shell.json(bench)["unseen"], json!(["sql"]));
+    assert!(!shell.aedile(0, bench).contains(SUMMARY));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_canary_fails_on_a_mistake_and_waits_for_an_outage() {
     let mut fixture = Fixture::standalone().await;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aedile_runtime::internal::measure_scenario;
+use aedile_runtime::internal::{measure_scenario, shown_result};
 use aedile_runtime::trial::{MeasureError, Measured};
 use clap::ArgMatches;
 
@@ -59,7 +59,8 @@ fn print(measured: &Measured, settings_file: Option<&str>) {
     let style = Style::stdout();
     output::line(&style.bold(&format!("{} {}", measured.plugin, measured.version)));
     output::line(&environment::describe_settings(settings_file));
-    let ended = format!("{}: {}", measured.outcome, measured.text);
+    let result = shown_result(&measured.text, &measured.unseen);
+    let ended = format!("{}: {result}", measured.outcome);
     output::line(&if measured.failed() {
         style.bad(&format!("tick result: {ended}"))
     } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aedile_engine::Engine;
 use aedile_runtime::internal::{
     PrintedLine, Scenario, SqlReport, TestRecords, TestReport, TestResponses, TestSecrets,
-    instance_name, test_scenario,
+    instance_name, shown_result, test_scenario,
 };
 use aedile_runtime::trial::TestEnvironment;
 use clap::ArgMatches;
@@ -188,7 +188,13 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         &format::count(trial.ticks.len() as u64, "tick"),
         &trial.ticks,
         limit,
-        |tick| format!("{:<6} {}", tick.outcome, tick.text),
+        |tick| {
+            format!(
+                "{:<6} {}",
+                tick.outcome,
+                shown_result(&tick.text, &tick.unseen)
+            )
+        },
     );
     print_output(style, &report.output, limit.map(|_| SHOWN_LINES));
     section(style, "commands", &trial.commands, limit, |command| {
@@ -218,7 +224,10 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         Clone::clone,
     );
     output::line("");
-    for gap in report.not_exercised.iter().filter(|gap| gap.is_notable()) {
+    // Each reason names the flag that gives an unknown result its data.
+    let has_unknown_result = trial.ticks.iter().any(|tick| !tick.unseen.is_empty());
+    let gaps = report.not_exercised.iter();
+    for gap in gaps.filter(|gap| gap.is_notable() || has_unknown_result) {
         output::line(&style.warn(&format!("{}: {gap}", trial.plugin)));
     }
     if let Some(failure) = &trial.failure {

@@ -147,7 +147,8 @@ fn preflight(draft: &Report) {
         return;
     };
     // Only its summary can say what a tick does with SQL or HTTP.
-    let has_summary = matches!(&draft.preflight, Some(tick) if !tick.summary.is_empty());
+    let has_summary = (draft.preflight.as_ref())
+        .is_some_and(|tick| !tick.summary.is_empty() && tick.unseen.is_empty());
     if !(has_summary && only_calls(plan)) {
         line(&first_tick(plan, &draft.listing));
     }
