@@ -7,6 +7,7 @@ import { join, resolve } from 'node:path';
 import { cwd } from 'node:process';
 import { fileURLToPath } from 'node:url';
 
+import { instrument } from './instrument.mjs';
 import { ON_USE, functionsOf, grantOf } from './wit.mjs';
 
 /** @typedef {'deployment' | 'development'} Purpose */
@@ -123,7 +124,7 @@ function generate(modules, grants, purpose) {
  * @param {string} entry
  * @param {string[]} grants
  * @param {Purpose} purpose
- * @param {{format?: 'esm' | 'cjs', external?: string[]}} [options] `external` lists packages to leave out.
+ * @param {{format?: 'esm' | 'cjs' | 'iife', external?: string[]}} [options] `external` lists packages to leave out.
  * @returns {Promise<Bundle & {inputs: Inputs}>}
  */
 export async function link(entry, grants, purpose, { format = 'esm', external = [] } = {}) {
@@ -155,6 +156,16 @@ export async function link(entry, grants, purpose, { format = 'esm', external = 
 }
 
 /**
+ * Makes a bundle the whole source of a module: instrumented, and preceded by `prelude.js`.
+ * @param {Bundle} bundle
+ * @returns {Promise<Bundle>}
+ */
+export async function withPrelude({ code, places }) {
+  const prelude = await link(`import ${sdkFile('prelude.js')};`, [], 'deployment', { format: 'iife' });
+  return { code: `${prelude.code}\n${instrument(code)}`, places: prelude.places.concat(places) };
+}
+
+/**
  * Writes a bundle into a folder, with the table that locates its errors, and returns its path.
  * @param {Bundle} bundle
  * @param {string} folder
@@ -177,5 +188,6 @@ export async function bundle(source, folder, grants) {
     console.error('build: packages, fetch and aedile.js are unavailable until you run `npm install -D esbuild`');
     return undefined;
   }
-  return write(await link(IMPORT_SETUP + exportPlugin(source), grants, 'deployment'), folder);
+  const linked = await link(IMPORT_SETUP + exportPlugin(source), grants, 'deployment');
+  return write(await withPrelude(linked), folder);
 }

@@ -3,7 +3,8 @@
 import { createHash } from 'node:crypto';
 import { readFile, readdir, stat } from 'node:fs/promises';
 
-import { IMPORT_SETUP, exportPlugin, isGranted, link, sdkFile } from './bundle.mjs';
+import { IMPORT_SETUP, exportPlugin, isGranted, link, sdkFile, withPrelude } from './bundle.mjs';
+import { instrument } from './instrument.mjs';
 
 const WIT = new URL('wit/', import.meta.url);
 
@@ -53,7 +54,7 @@ export async function split(file, grants) {
   try {
     const { code, places } = await link(exportPlugin(file), grants, 'development', { format: 'cjs', external });
     const interpreter = await link(await interpreterEntry(external, grants), grants, 'development');
-    return { source: { code, places }, interpreter };
+    return { source: { code: instrument(code), places }, interpreter: await withPrelude(interpreter) };
   } catch (/** @type {any} */ error) {
     throw new NeedsFullBuild(error.errors?.[0]?.text ?? error.message, { cause: error });
   }

@@ -76,10 +76,8 @@ export function plugin({ configure, tick }) {
         throw failure(error);
       };
       try {
-        return inTick(() => {
-          const result = tick(configured(configure, config()));
-          return result instanceof Promise ? result.then(reported).catch(fail) : reported(result);
-        });
+        const result = inTick(() => tick(configured(configure, config())), reported);
+        return result instanceof Promise ? result.catch(fail) : result;
       } catch (error) {
         return fail(error);
       }

@@ -5,6 +5,7 @@
 
 import * as host from 'aedile:maintenance/sql@0.1.0';
 
+import { mustBeAwaited } from './sql/awaited.js';
 import { SqlError, invalid } from './sql/error.js';
 import * as stored from './sql/stored.js';
 import { encodeAll, rowsOf, text } from './sql/values.js';
@@ -25,7 +26,7 @@ export { json } from './sql/values.js';
  * @template T
  * @typedef {{value: T, redundant: boolean}} Outcome
  */
-/** @typedef {{failure?: unknown}} Status Why a transaction takes no more statements. */
+/** @typedef {import('./sql/awaited.js').Status} Status */
 
 /** The database that the nodes list under this name. @param {string} name */
 export const database = (name) => new Database(name);
@@ -51,17 +52,17 @@ export class Database {
 
   /**
    * Calls `body` in a transaction, which commits if it returns and rolls back if it throws. If it
-   * returns a promise, that decides. If the key `once` has been committed before, the first result
-   * is returned instead. Needs the grant `sql.execute`.
+   * returns a promise, that decides, and the transaction must be awaited. If the key `once` has been
+   * committed before, the first result is returned instead. Needs the grant `sql.execute`.
    * @template T
    * @param {(tx: Transaction) => T} body
    * @param {{once: string}} [options]
    * @returns {T}
    */
   transaction(body, options) {
-    return asyncLike(body, () => {
+    return asyncLike(body, (status) => {
       const key = options === undefined ? undefined : text(options?.once, 'the option `once`');
-      return transact(this.name, key, body, (outcome) => outcome.value);
+      return transact(this.name, key, body, status, (outcome) => outcome.value);
     });
   }
 
@@ -73,7 +74,7 @@ export class Database {
    * @returns {0 extends 1 & T ? Outcome<any> : [T] extends [PromiseLike<infer V>] ? Promise<Outcome<V>> : Outcome<T>}
    */
   once(key, body) {
-    return asyncLike(body, () => transact(this.name, text(key, "a transaction's key"), body, (outcome) => outcome));
+    return asyncLike(body, (status) => transact(this.name, text(key, "a transaction's key"), body, status, (outcome) => outcome));
   }
 
   /**
@@ -197,26 +198,28 @@ function send(method, name, statement, parameters) {
 /**
  * Gives a promise for an async `body`, even if `run` never calls it.
  * @param {Function} body
- * @param {() => any} run
+ * @param {(status: Status) => any} run
  */
 function asyncLike(body, run) {
   const kind = Object.prototype.toString.call(body);
-  if (kind === '[object AsyncFunction]') return new Promise((resolve) => resolve(run()));
-  if (kind !== '[object Function]') throw invalid('a transaction needs a function, which cannot be a generator');
-  return run();
+  const isAsync = kind === '[object AsyncFunction]';
+  if (!isAsync && kind !== '[object Function]') throw invalid('a transaction needs a function, which cannot be a generator');
+  /** @type {Status} */
+  const status = {};
+  const result = isAsync ? new Promise((resolve) => resolve(run(status))) : run(status);
+  return result instanceof Promise ? mustBeAwaited(result, status) : result;
 }
 
 /**
  * @param {string} name
  * @param {string | undefined} key
  * @param {(tx: Transaction) => any} body
+ * @param {Status} status
  * @param {(outcome: Outcome<unknown>) => unknown} select Chooses what the caller gets.
  */
-function transact(name, key, body, select) {
+function transact(name, key, body, status, select) {
   const start = call(() => host.begin(name, key));
   if (start.tag === 'redundant') return select({ value: stored.load(start.val), redundant: true });
-  /** @type {Status} */
-  const status = {};
   /** @param {() => void} hostCall */
   function end(hostCall) {
     status.failure = invalid('the transaction has ended');
@@ -246,6 +249,11 @@ function transact(name, key, body, select) {
     end(() => host.commit(name, bytes));
     return select({ value, redundant: false });
   }
+  /** @param {unknown} value */
+  async function commitIfAwaited(value) {
+    await status.awaited;
+    return commit(value);
+  }
   const result = orAbort(() => body(new Transaction(name, status)));
-  return typeof result?.then === 'function' ? Promise.resolve(result).then(commit, abort) : commit(result);
+  return typeof result?.then === 'function' ? Promise.resolve(result).then(commitIfAwaited, abort) : commit(result);
 }

@@ -6,6 +6,7 @@ import { register } from 'node:module';
 import { bytes, callError } from './fake/calls.mjs';
 import { clusterFunctions } from './fake/cluster.mjs';
 import { FakeDatabase } from './fake/databases.mjs';
+import { imitateEngine, outsideTick } from './fake/engine.mjs';
 import { fileFunctions } from './fake/files.mjs';
 import { exchanged } from './fake/http.mjs';
 import { keyFunctions } from './fake/keys.mjs';
@@ -200,11 +201,12 @@ export class FakeHost {
  */
 export function call(module, name, args) {
   const found = current?.functions[module]?.[name];
-  if (found) return found(...args);
+  if (found) return outsideTick(() => found(...args));
   if (module === 'http' && name === 'exchange') return exchanged(call('http', 'send', [args[0]]), args[1]);
   // A plugin reports this as the reason for its failure.
   const message = `the fake host has no ${module}.${name}; add it to host.functions`;
   throw callError('denied', message);
 }
 
+imitateEngine();
 installWith((request, options) => call('http', 'exchange', [request, options]));
