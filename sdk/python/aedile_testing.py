@@ -67,6 +67,7 @@ def _as_tick(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _wrap_entry_points(plugin: Any) -> None:
+    _sdk._coroutines.refuse_async(plugin)
     for name in ("tick", "run"):
         if inspect.isfunction(vars(plugin).get(name)):
             setattr(plugin, name, _as_tick(vars(plugin)[name]))

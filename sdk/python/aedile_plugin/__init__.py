@@ -31,7 +31,7 @@ from wit_world.exports.maintenance import Retry as _Retry
 from wit_world.imports import job as job, logging as logging, types as types
 
 from . import _runtime  # First, because it provides `ssl`.
-from . import _checkpoints, _host, _http
+from . import _checkpoints, _coroutines, _host, _http
 from ._checkpoints import NewRecordsWith, new_records, new_records_with
 from ._keys import get_json, set_json
 
@@ -88,6 +88,10 @@ class Retry(Exception):
 class Plugin(exports.Maintenance):
     """The two functions that the host calls, from two of yours."""
 
+    def __init_subclass__(cls, **named: Any) -> None:
+        super().__init_subclass__(**named)
+        _coroutines.refuse_async(cls)
+
     def configure(self, json: str) -> Any:
         """Turn the configuration's text into what ``run`` gets. Raise
         ``ValueError`` if the text is wrong, naming the key."""
@@ -113,7 +117,7 @@ class Plugin(exports.Maintenance):
         _runtime.connect_output()
         _http.install()
         try:
-            report = self.run(self._configured())
+            report = _coroutines.call(lambda: self.run(self._configured()))
             if not hasattr(report, "summary"):
                 raise TypeError(f"run() must return a Report or IDLE, not {report!r}")
             return _checkpoints.save(report)

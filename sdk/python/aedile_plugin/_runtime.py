@@ -10,11 +10,12 @@ from typing import NoReturn
 
 from wit_world.imports.logging import Level, log
 
-from . import _native, _tls
+from . import _native, _regional, _tls
 
 if sys.platform == "wasi":
     sys.modules["ssl"] = _tls
     sys.dont_write_bytecode = True
+    _regional.install()
 
 # The standard library imports these on first use, as `datetime.strptime` does `_strptime`.
 # `_embed` does not follow such imports.

@@ -10,6 +10,7 @@ mod jobs;
 mod libraries;
 mod manual;
 mod migration;
+mod mistakes;
 mod next_steps;
 mod records;
 mod redrive;
