@@ -99,13 +99,21 @@ impl<'a> Cursor<'a> {
 }
 
 fn next_token(text: &str, dialect: Dialect) -> Option<(Token<'_>, &str)> {
-    let is_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$') || !c.is_ascii();
     let first = text.chars().next()?;
     let rest = &text[first.len_utf8()..];
+    let has_escapes = dialect == Dialect::Mysql;
+    let is_postgres = dialect == Dialect::Postgres;
+    if is_postgres && let Some(string) = dollar_quoted(text) {
+        return Some(string);
+    }
     Some(match first {
-        '\'' => quoted(rest, first, dialect, Token::Text),
-        '"' | '`' => quoted(rest, first, dialect, Token::Name),
-        '[' if dialect == Dialect::Sqlite => quoted(rest, ']', dialect, Token::Name),
+        '\'' => quoted(rest, first, has_escapes, Token::Text),
+        'E' | 'e' if is_postgres && rest.starts_with('\'') => {
+            quoted(&rest[1..], '\'', true, Token::Text)
+        }
+        '"' => quoted(rest, first, has_escapes, Token::Name),
+        '`' => quoted(rest, first, false, Token::Name),
+        '[' if dialect == Dialect::Sqlite => quoted(rest, ']', false, Token::Name),
         '/' if rest.starts_with('*') => {
             let is_marker = |c: char| c.is_ascii_digit() || matches!(c, '*' | 'M' | '!');
             (
@@ -121,15 +129,32 @@ fn next_token(text: &str, dialect: Dialect) -> Option<(Token<'_>, &str)> {
     })
 }
 
+fn is_word(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '$') || !c.is_ascii()
+}
+
+/// PostgreSQL's `$tag$ … $tag$`, if the text starts with it.
+fn dollar_quoted(text: &str) -> Option<(Token<'_>, &str)> {
+    let after_sign = text.strip_prefix('$')?;
+    let (tag, rest) = after_sign.split_at(after_sign.find(|c| c == '$' || !is_word(c))?);
+    let body = rest.strip_prefix('$')?;
+    if tag.starts_with(|c: char| c.is_ascii_digit()) {
+        return None;
+    }
+    let delimiter = &text[..text.len() - body.len()];
+    let (contents, rest) = body.split_once(delimiter).unwrap_or((body, ""));
+    Some((Token::Text(contents), rest))
+}
+
 fn quoted<'a>(
     text: &'a str,
     close: char,
-    dialect: Dialect,
+    has_escapes: bool,
     token: fn(&'a str) -> Token<'a>,
 ) -> (Token<'a>, &'a str) {
     let mut chars = text.char_indices().peekable();
     while let Some((at, c)) = chars.next() {
-        if c == '\\' && close != '`' && dialect == Dialect::Mysql {
+        if c == '\\' && has_escapes {
             chars.next();
         } else if c == close && chars.next_if(|&(_, next)| next == close).is_none() {
             return (token(&text[..at]), &text[at + 1..]);

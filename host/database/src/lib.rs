@@ -22,6 +22,7 @@ mod limits;
 mod link;
 mod metadata;
 mod options;
+mod placeholders;
 mod rules;
 mod session;
 #[cfg(feature = "simulation")]

@@ -12,7 +12,7 @@ use crate::link::{Link, Operation};
 use crate::rules::{self, Kind, Place};
 use crate::{
     Answer, Budget, Call, Database, Dialect, Error, ErrorKind, Keeper, Key, KeyScope, Origin,
-    Remark, Reply, Rows, Statement, Turn, Warnings, keys, value,
+    Remark, Reply, Rows, Statement, Turn, Warnings, keys, placeholders, value,
 };
 
 /// The transaction as the plugin sees it.
@@ -304,6 +304,11 @@ impl Session {
             }
             admitted => admitted?,
         };
+        if dry.is_some() {
+            placeholders::require_all(&statement, dialect)?;
+        } else {
+            placeholders::refuse_quoted(&statement, dialect)?;
+        }
         // The zone decides which rows later queries select, and setting it changes no data.
         let is_harmless =
             place == Place::Autocommit && rules::sets_time_zone(&statement.text, dialect);

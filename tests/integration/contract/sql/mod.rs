@@ -11,6 +11,7 @@ mod dry_runs;
 mod keys;
 mod limits;
 mod maintenance;
+mod placeholders;
 mod spares;
 mod transactions;
 mod traps;
