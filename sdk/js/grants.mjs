@@ -73,6 +73,8 @@ export const GRANTS = {
   'run.current': undefined,
   'run.current-trigger': undefined,
   'run.attempt': undefined,
+  'run.totals': undefined,
+  'run.pause': undefined,
   'records.read': 'records.read',
   'records.append': 'records.append',
   'records.create': 'records.append',

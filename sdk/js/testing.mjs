@@ -62,6 +62,10 @@ export class FakeHost {
   currentRun = { id: 'dry-run', trigger: 'schedule', scheduledAt: this.now };
   /** @type {import('aedile:maintenance/run@0.1.0').AttemptInfo} What `run.attempt` returns. */
   currentAttempt = { isIdempotent: false, retry: undefined, hasEarlierEffects: false, hasSent: false, isStopping: false };
+  /** @type {import('aedile:maintenance/run@0.1.0').RunTotals} What `run.totals` returns. */
+  runTotals = { done: 0n, failed: 0n, changedRows: 0n, atLeast: false };
+  /** @type {string | undefined} Why the last tick has paused its run. */
+  paused;
   #nextId = 0n;
   #drawn = 0;
   /** @type {View | undefined} */
@@ -89,6 +93,8 @@ export class FakeHost {
         current: () => ({ ...this.currentRun }),
         currentTrigger: () => this.currentRun.trigger,
         attempt: () => ({ ...this.currentAttempt }),
+        totals: () => ({ ...this.runTotals }),
+        pause: (reason) => void (this.paused ??= reason),
       },
       logging: { log: (level, message) => this.log.push(`${level}: ${message}`) },
       metrics: {
@@ -117,6 +123,7 @@ export class FakeHost {
   tick(body) {
     const partitions = new Map([...this.partitions].map(([id, it]) => [id, { ...it, items: [...it.items] }]));
     this.#view = { kv: new Map(this.kv), streams: structuredClone(this.streams), partitions };
+    this.paused = undefined;
     const end = () => {
       this.#view = undefined;
       for (const database of this.databases.values()) database.endSession();

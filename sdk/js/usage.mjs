@@ -1,4 +1,4 @@
-// Finds out whether a project uses `run.current`, `run.currentTrigger`, `job.random` or `run.attempt`.
+// Finds out whether a project uses `run.current`, `run.currentTrigger`, `job.random`, or a later function of `run`.
 //
 // They need no grant, so the manifest does not say. Older nodes refuse a module
 // that imports them, so the build leaves them out unless the source names one.
@@ -16,7 +16,10 @@ const CURRENT_USES = [
   /\brandom\b[^{}]*}\s*(from\s*['"]aedile:|=\s*(\w+\.)?job\b)/,
 ];
 
-const ATTEMPT_USES = [/\brun\??\.attempt\b/, /\battempt\b[^{}]*}\s*(from\s*['"]aedile:|=\s*(\w+\.)?run\b)/];
+const ATTEMPT_USES = [
+  /\brun\??\.(attempt|totals|pause)\b/,
+  /\b(attempt|totals|pause)\b[^{}]*}\s*(from\s*['"]aedile:|=\s*(\w+\.)?run\b)/,
+];
 
 /**
  * Whether the plugin in a file has one of `uses`. Its imports count if there is a bundler, but a

@@ -14,13 +14,15 @@ export const CURRENT_RUN = 'run.current';
 /** The same, but it needs a later release. */
 export const RUN_ATTEMPT = 'run.attempt';
 export const ON_USE = [CURRENT_RUN, RUN_ATTEMPT];
-/** @type {typeof GRANTS} Two others need the release of `run.current`, so they come and go with it. */
+/** @type {typeof GRANTS} Others need the release of one of those, so they come and go with it. */
 const NEEDS = {
   ...GRANTS,
   [CURRENT_RUN]: CURRENT_RUN,
   'run.current-trigger': CURRENT_RUN,
   'job.random': CURRENT_RUN,
   [RUN_ATTEMPT]: RUN_ATTEMPT,
+  'run.totals': RUN_ATTEMPT,
+  'run.pause': RUN_ATTEMPT,
 };
 
 /**

@@ -20,7 +20,7 @@ from aedile_fake import cluster, files, keys, outbound, streams
 from aedile_fake.streams import Partition, canonical
 from wit_world.imports.health import Condition, JobHealth
 from wit_world.imports.records import NewRecord, RecordHeader, StreamRecord
-from wit_world.imports.run import AttemptInfo, Info, Trigger
+from wit_world.imports.run import AttemptInfo, Info, RunTotals, Trigger
 from wit_world.imports.streams import StreamDescription
 
 _Result = TypeVar("_Result")
@@ -126,6 +126,8 @@ class FakeHost:
         self.current_attempt = AttemptInfo(
             is_idempotent=False, retry=None, has_earlier_effects=False, has_sent=False, is_stopping=False
         )
+        self.run_totals = RunTotals(done=0, failed=0, changed_rows=0, at_least=False)
+        self.paused: str | None = None
         self.functions = _functions
         _functions.clear()
         _functions.update(
@@ -144,6 +146,8 @@ class FakeHost:
                 "run.current": lambda: replace(self.current_run),
                 "run.current_trigger": lambda: self.current_run.trigger,
                 "run.attempt": lambda: replace(self.current_attempt),
+                "run.totals": lambda: replace(self.run_totals),
+                "run.pause": self._pause,
                 "logging.log": lambda level, message: self.log.append(f"{level.name}: {message}"),
                 "metrics.gauge": self.metrics.__setitem__,
                 "metrics.count": self._count,
@@ -168,6 +172,7 @@ class FakeHost:
             return body()
         partitions = {id: replace(it, items=list(it.items)) for id, it in self.partitions.items()}
         self._view = _View(dict(self.kv), copy.deepcopy(self.streams), partitions)
+        self.paused = None
         _sdk._checkpoints.opened.clear()
         try:
             return body()
@@ -175,6 +180,10 @@ class FakeHost:
             self._view = None
             for database in self.databases.values():
                 database.end_session()
+
+    def _pause(self, reason: str) -> None:
+        if self.paused is None:
+            self.paused = reason
 
     def add_database(self, name: str, dialect: str = "postgres") -> databases.FakeDatabase:
         """List a database for the plugin. Script its answers on the result."""

@@ -73,6 +73,8 @@ GRANTS = {
     "run.current": None,
     "run.current-trigger": None,
     "run.attempt": None,
+    "run.totals": None,
+    "run.pause": None,
     "records.read": "records.read",
     "records.append": "records.append",
     "records.create": "records.append",

@@ -1,4 +1,4 @@
-"""Finds out whether a project uses ``run.current``, ``run.current_trigger``, ``job.random`` or ``run.attempt``.
+"""Finds out whether a project uses ``run.current``, ``run.current_trigger``, ``job.random`` or a later function of ``run``.
 
 They need no grant, so the manifest does not say. Older nodes refuse a module
 that imports them, so the build leaves them out unless the source names one.
@@ -22,7 +22,7 @@ _USE = re.compile(
     rb"\brun\.current\b|\bcurrent\(\s*\)|\brun import (?:\([^)]*|.*)\bcurrent\b"
     rb"|\bcurrent_trigger\b|\bjob\.random\b|\bjob import (?:\([^)]*|.*)\brandom\b"
 )
-_ATTEMPT_USE = re.compile(rb"\brun\.attempt\b|\brun import (?:\([^)]*|.*)\battempt\b")
+_ATTEMPT_USE = re.compile(rb"(?:\brun\.|\brun import (?:\([^)]*|.*)\b)(?:attempt|totals|pause)\b")
 _SDK = re.compile(rb"\b(aedile_plugin|wit_world)\b")
 
 
@@ -52,5 +52,5 @@ def uses_current_run(entry: Path) -> bool:
 
 
 def uses_attempt(entry: Path) -> bool:
-    """Whether it names ``run.attempt``."""
+    """Whether it names ``run.attempt``, ``run.totals`` or ``run.pause``."""
     return any(map(_ATTEMPT_USE.search, _sources(entry)))

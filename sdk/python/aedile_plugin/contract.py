@@ -16,9 +16,10 @@ from _grants import GRANTS
 CURRENT_RUN = "run.current"
 # The other two need the same release, so they come and go with it.
 _ON_USE = (CURRENT_RUN, "run.current-trigger", "job.random")
-# The same, but it needs a later release.
+# The same, but these need a later release.
 RUN_ATTEMPT = "run.attempt"
-_NEEDS = {**GRANTS, **dict.fromkeys(_ON_USE, CURRENT_RUN), RUN_ATTEMPT: RUN_ATTEMPT}
+_LATER = (RUN_ATTEMPT, "run.totals", "run.pause")
+_NEEDS = {**GRANTS, **dict.fromkeys(_ON_USE, CURRENT_RUN), **dict.fromkeys(_LATER, RUN_ATTEMPT)}
 INTERFACES = sorted({function.partition(".")[0] for function in GRANTS})
 
 

@@ -252,7 +252,7 @@ impl Job for Host {
         self.run_totals
     }
     fn pause(&self, reason: &str) {
-        self.pause.replace(Some(reason.to_owned()));
+        (self.pause.borrow_mut()).get_or_insert_with(|| reason.to_owned());
     }
     fn secret(&self, name: &str) -> Result<String, CallError> {
         self.check()?;
