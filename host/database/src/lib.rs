@@ -28,6 +28,7 @@ mod session;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod spares;
+mod time_limit;
 mod turn;
 mod value;
 mod warnings;

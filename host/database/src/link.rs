@@ -12,7 +12,7 @@ use crate::rules::{Kind, Place, refused_write};
 use crate::spares::{Connected, Keeper, Source};
 use crate::{
     Budget, Database, Dialect, Error, ErrorKind, Key, Remark, Reply, Rows, Statement, Warnings,
-    keys,
+    keys, time_limit,
 };
 
 /// How long a reset may take. A handover waits for it.
@@ -49,6 +49,7 @@ enum Stage {
 struct Open {
     connection: Box<dyn Connection>,
     source: Source,
+    clock: SharedClock,
     /// Whether every operation has completed and succeeded.
     is_sound: bool,
     stage: Stage,
@@ -201,6 +202,7 @@ impl Link {
             remarks: replaced.map(Remark::ReplacedLimit).collect(),
             connection,
             source,
+            clock: clock.clone(),
             is_sound: true,
             stage: Stage::Uncommitted,
             is_rolled_back: false,
@@ -319,12 +321,13 @@ impl Open {
         place: Place,
         limit: usize,
     ) -> Result<Rows, Error> {
-        let connection = &mut *self.connection;
+        let (connection, clock) = (&mut *self.connection, &self.clock);
+        let call = (statement, kind);
         match (place, kind) {
-            (Place::Transaction, _) => connection.run(statement, kind, limit).await,
+            (Place::Transaction, _) => time_limit::run(connection, call, limit, clock).await,
             (Place::ReadOnly, _) => {
                 connection.begin(Begin::ReadOnly).await?;
-                let rows = connection.run(statement, kind, limit).await;
+                let rows = time_limit::run(connection, call, limit, clock).await;
                 connection.rollback().await;
                 rows.map_err(refused_write)
             }
@@ -332,7 +335,7 @@ impl Open {
             // its result.
             (Place::Autocommit, Kind::Read | Kind::Write) => {
                 connection.begin(Begin::Single).await?;
-                let rows = connection.run(statement, kind, limit).await?;
+                let rows = time_limit::run(connection, call, limit, clock).await?;
                 self.stage = Stage::Committing;
                 connection.commit(None).await?;
                 Ok(rows)

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::foresight::Moment;
 use crate::rules::Kind;
@@ -70,6 +71,11 @@ pub(crate) trait Connection: Send {
     /// Runs a statement whose result may have up to `limit` bytes.
     async fn run(&mut self, statement: &Statement, kind: Kind, limit: usize)
     -> Result<Rows, Error>;
+
+    /// What makes the running statement fail once it is awaited, if this driver has a way.
+    fn interrupt(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 
     /// Lets the database check a statement without running it.
     async fn prepare(&mut self, statement: &Statement, kind: Kind) -> Result<Vec<Column>, Error>;

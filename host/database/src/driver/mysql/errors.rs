@@ -39,8 +39,8 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
         TEMPORARY_TABLE_IN_XA if error.message.contains("xa_detach_on_prepare") => {
             return error.with_note(NO_TEMPORARY_TABLES);
         }
-        // A changed record or table, a lock timeout, `NOWAIT`, or a deadlock.
-        1020 | 1412 | 1615 | 1205 | 3572 | 1213 | 1613 | 1614 => ErrorKind::Conflict,
+        // A changed record or table, concurrent DDL, a lock timeout, `NOWAIT`, or a deadlock.
+        1020 | 1412 | 1615 | 1684 | 1205 | 3572 | 1213 | 1613 | 1614 => ErrorKind::Conflict,
         // Killed, or past the time limit.
         1317 | 1969 | 3024 => ErrorKind::Timeout,
         // A full disk, a limit on resources, or a read-only server.

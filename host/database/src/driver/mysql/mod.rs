@@ -1,5 +1,6 @@
 //! MySQL and MariaDB. A plugin's text is always prepared first, which admits only one statement.
 
+mod catalog;
 mod errors;
 mod setup;
 mod values;
@@ -12,6 +13,7 @@ use aedile_clock::SharedClock;
 use aedile_sql::internal::MysqlSession;
 use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
+use futures_util::future::BoxFuture;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlTypeInfo};
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Either, Executor as _, Row as _,
@@ -38,6 +40,7 @@ enum Author {
 /// An open transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Transaction {
+    ReadOnly,
     /// The host has chosen its statements.
     Plain,
     /// The server refuses whatever would commit it.
@@ -49,6 +52,8 @@ enum Transaction {
 pub(crate) struct Mysql {
     connection: MySqlConnection,
     server: Server,
+    clock: SharedClock,
+    lock_timeout: Duration,
     /// For the second connection that cancels a statement.
     address: MySqlConnectOptions,
     /// A random name for the session's XA transactions, and for a lock that identifies it.
@@ -89,6 +94,8 @@ impl Mysql {
         Ok(Self {
             connection,
             server,
+            clock: clock.clone(),
+            lock_timeout: options.lock_timeout,
             address,
             token,
             decimal,
@@ -242,18 +249,20 @@ impl Mysql {
         let result = collected.await;
         self.settle(result)
     }
+}
 
-    /// Kills the session. Its lock identifies it: behind a load balancer or after a restart, its id
-    /// could be another client's.
-    async fn kill(&self) -> Result<(), sqlx::Error> {
-        let mut other = self.address.connect().await?;
-        let holder = format!("SELECT IS_USED_LOCK({})", self.token);
-        let holder = other.fetch_one(AssertSqlSafe(holder)).await?;
-        if let Some(id) = holder.try_get_unchecked::<Option<u64>, _>(0)? {
-            other.execute(AssertSqlSafe(format!("KILL {id}"))).await?;
-        }
-        other.close().await
+/// Kills the `CONNECTION` or the `QUERY` of a session. Its lock `token` identifies it: behind a load
+/// balancer or after a restart, its id could be another client's.
+async fn kill(address: &MySqlConnectOptions, token: &str, what: &str) -> Result<(), sqlx::Error> {
+    let mut other = address.connect().await?;
+    let holder = format!("SELECT IS_USED_LOCK({token})");
+    let holder = other.fetch_one(AssertSqlSafe(holder)).await?;
+    if let Some(id) = holder.try_get_unchecked::<Option<u64>, _>(0)? {
+        other
+            .execute(AssertSqlSafe(format!("KILL {what} {id}")))
+            .await?;
     }
+    other.close().await
 }
 
 /// Refuses a statement that might commit a transaction which is not an XA transaction.
@@ -285,7 +294,7 @@ impl Connection for Mysql {
     async fn begin(&mut self, purpose: Begin) -> Result<(), Error> {
         let before = self.idle_limit.0.clone();
         let (start, transaction) = match purpose {
-            Begin::ReadOnly => ("START TRANSACTION READ ONLY", Transaction::Plain),
+            Begin::ReadOnly => ("START TRANSACTION READ ONLY", Transaction::ReadOnly),
             Begin::Single => ("START TRANSACTION", Transaction::Plain),
             // In any other transaction, DDL or a procedure could commit.
             Begin::Guarded => match self
@@ -319,6 +328,9 @@ impl Connection for Mysql {
         self.read_warnings().await?;
         let mut rows = self.execute(statement, Author::Plugin, limit).await?;
         match kind {
+            Kind::Read if catalog::is_read_by(statement) => {
+                rows = self.complete_catalog(statement, rows, limit).await?;
+            }
             Kind::Read => {}
             // MariaDB gives no count with `RETURNING`.
             Kind::Write => rows.changed = rows.changed.max(rows.rows.len() as u64),
@@ -329,6 +341,15 @@ impl Connection for Mysql {
             }
         }
         Ok(rows)
+    }
+
+    fn interrupt(&self) -> Option<BoxFuture<'static, ()>> {
+        let (address, token) = (self.address.clone(), self.token.clone());
+        Some(Box::pin(async move {
+            if let Err(error) = kill(&address, &token, "QUERY").await {
+                tracing::debug!(%error, "cannot interrupt a statement on the server");
+            }
+        }))
     }
 
     async fn run_own(&mut self, statement: &Statement, _: Kind) -> Result<Rows, Error> {
@@ -413,7 +434,7 @@ impl Connection for Mysql {
         let closed = if self.is_ready {
             self.connection.close().await
         } else {
-            self.kill().await
+            kill(&self.address, &self.token, "CONNECTION").await
         };
         if let Err(error) = closed {
             tracing::debug!(%error, "cannot end a session on the server");

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{InterruptHandle, OpenFlags};
 
@@ -32,7 +33,7 @@ pub(crate) struct Sqlite {
     server: Server,
     /// An interrupt misses a statement that has yet to start, and this flag a long instruction.
     cancelled: Arc<AtomicBool>,
-    interrupt: InterruptHandle,
+    interrupt: Arc<InterruptHandle>,
     _waker: sleep::Waker,
     /// The transaction to open before the next statement.
     deferred_begin: Option<Begin>,
@@ -71,7 +72,7 @@ impl Sqlite {
         let flag = cancelled.clone();
         let file = blocking(move || File::open(&path, options.lock_timeout, flag)).await?;
         Ok(Self {
-            interrupt: file.connection.get_interrupt_handle(),
+            interrupt: Arc::new(file.connection.get_interrupt_handle()),
             _waker: sleep::register(&file.connection).map_err(convert)?,
             file: Arc::new(Mutex::new(Some(file))),
             server: Server {
@@ -156,6 +157,11 @@ impl Connection for Sqlite {
         let (statement, access) = (statement.clone(), self.access);
         self.with_file(move |file| file.run(&statement, kind, access, limit))
             .await
+    }
+
+    fn interrupt(&self) -> Option<BoxFuture<'static, ()>> {
+        let handle = self.interrupt.clone();
+        Some(Box::pin(async move { handle.interrupt() }))
     }
 
     async fn prepare(&mut self, statement: &Statement, _: Kind) -> Result<Vec<Column>, Error> {
