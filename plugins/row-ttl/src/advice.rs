@@ -16,7 +16,7 @@ use crate::words;
 /// How long it follows keys. MariaDB reads the definitions of all tables for each step.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 
-/// The clauses for a preview.
+/// The clauses for a preview, or for a run that protected rows have failed.
 pub(crate) fn clauses(
     host: &impl Host,
     db: Db<'_>,

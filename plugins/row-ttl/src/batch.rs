@@ -1,6 +1,6 @@
 //! Deletes the expired rows of one window in one transaction.
 
-use aedile_plugin::sql::{Dialect, Error, ErrorKind, Transaction};
+use aedile_plugin::sql::{Dialect, Error, Transaction};
 use aedile_plugin::{Failure, Host};
 
 use crate::Setup;
@@ -12,14 +12,11 @@ use crate::obstacle::Setback;
 use crate::range::{Range, Subset, tuples};
 use crate::recheck::{self, Identities, Recheck};
 use crate::row_security::Watch;
-use crate::statements::Parents;
+use crate::statements::{Parents, Statements};
 use crate::trigger_watch::TriggerWatch;
 use crate::walk::Walker;
 
-/// Ends a batch whose rows cost far more than the earlier ones. It is longer than the default lock
-/// timeout, so that a lock is still reported as one.
-const TIME_LIMIT: &str = "set_config('statement_timeout', '3s', true)";
-/// That limit does not cover the commit, where deferred triggers and foreign keys would run.
+/// A time limit does not cover the commit, where deferred triggers and foreign keys would run.
 const HAS_DEFERRED_WORK: &str =
     "EXISTS (SELECT FROM pg_trigger WHERE tgrelid = $1::text::regclass AND tginitdeferred)";
 const SHORT_LOCK_WAIT: &str = "set_config('lock_timeout', '50ms', true)";
@@ -64,8 +61,10 @@ impl<'a> Safeguards<'a> {
 pub(crate) struct Batch<'a> {
     /// The most rows that it may delete.
     pub(crate) max_rows: Option<u64>,
-    /// Whether it is cancelled if it is slow, so that a smaller batch takes its place.
+    /// Whether its statements on PostgreSQL are cancelled at their time limit.
     pub(crate) has_time_limit: bool,
+    /// Whether it deletes from further tables, whose triggers can be deferred too.
+    pub(crate) has_cascades: bool,
     /// Whether it gives up on a locked row quickly.
     pub(crate) is_impatient: bool,
     /// The table's size as MySQL's planner has just seen it, or 0.
@@ -143,7 +142,7 @@ impl Batch<'_> {
             || self.trigger_watch.is_some()
             || safeguards.lowers_isolation
             || safeguards.recheck.is_some();
-        if !has_checks && self.settings(db.dialect).is_empty() {
+        if !has_checks && self.settings(&walker.statements).is_empty() {
             return Ok(db.write(host, &delete)?.into());
         }
         let hash = safeguards.wants_hashes().then(|| walker.statements.hash());
@@ -184,10 +183,12 @@ impl Batch<'_> {
     }
 
     /// A pooler allows no setting for the session.
-    fn settings(&self, dialect: Dialect) -> Vec<&'static str> {
+    fn settings(&self, statements: &Statements<'_>) -> Vec<String> {
+        let dialect = statements.target.dialect;
+        let timeout = |ms| format!("set_config('statement_timeout', '{ms}', true)");
         let wanted = [
-            self.has_time_limit.then_some(TIME_LIMIT),
-            self.is_impatient.then_some(SHORT_LOCK_WAIT),
+            (statements.time_limit_ms.filter(|_| self.has_time_limit)).map(timeout),
+            self.is_impatient.then(|| SHORT_LOCK_WAIT.to_owned()),
         ];
         let settings = wanted.into_iter().flatten();
         settings.filter(|_| dialect == Dialect::Postgres).collect()
@@ -201,7 +202,7 @@ impl Batch<'_> {
         rows: Subset<'_>,
         delete: impl FnOnce(&mut Transaction<'_, H>) -> Result<Deleted, Setback>,
     ) -> Result<Deleted, Setback> {
-        let settings = self.settings(db.dialect);
+        let settings = self.settings(statements);
         db.handle.transaction(host, |transaction| {
             if self.safeguards.lowers_isolation {
                 transaction.execute(READ_COMMITTED, ())?;
@@ -210,27 +211,17 @@ impl Batch<'_> {
             if !settings.is_empty() {
                 let query = format!("SELECT {HAS_DEFERRED_WORK}, {}", settings.join(", "));
                 for row in transaction.query(&query, [&statements.target.table])? {
-                    has_deferred_work = row.get_at(0)?;
+                    has_deferred_work = self.has_cascades || row.get_at(0)?;
                 }
             }
             let earlier = match &self.trigger_watch {
                 Some(watch) => watch.read(transaction.host(), *db)?,
                 None => 0,
             };
-            let result = delete(transaction).and_then(|deleted| {
-                if has_deferred_work || self.trigger_watch.is_some() {
-                    transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ())?;
-                }
-                Ok(deleted)
-            });
-            let deleted = match result {
-                Err(Setback::Refused(error))
-                    if error.kind == ErrorKind::Timeout && settings.contains(&TIME_LIMIT) =>
-                {
-                    return Err(Setback::TooSlow);
-                }
-                result => result?,
-            };
+            let deleted = delete(transaction)?;
+            if has_deferred_work || self.trigger_watch.is_some() {
+                transaction.execute("SET CONSTRAINTS ALL IMMEDIATE", ())?;
+            }
             self.admit(deleted.rows)?;
             if let Some(watch) = &self.trigger_watch {
                 watch.check(transaction.host(), *db, earlier, deleted.rows)?;

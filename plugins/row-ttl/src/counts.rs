@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::Name;
 use crate::recheck::Identities;
 
+pub(crate) const SLOW_REMEDY: &str =
+    "index the keys that refer to the table, or raise the job's `wall` limit";
+
 /// A number of rows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Count {
@@ -102,6 +105,8 @@ pub(crate) struct Kept {
     pub(crate) locked: Count,
     /// Those whose delete failed, and those that were skipped after them.
     pub(crate) faulty: Count,
+    /// Those whose delete took too long, and those that were skipped after them.
+    pub(crate) slow: Count,
     pub(crate) unreadable: Count,
     /// Those with a value such as zero, which means "never".
     pub(crate) placeholders: Count,
@@ -112,6 +117,7 @@ impl AddAssign for Kept {
         self.protected += other.protected;
         self.locked += other.locked;
         self.faulty += other.faulty;
+        self.slow += other.slow;
         self.unreadable += other.unreadable;
         self.placeholders += other.placeholders;
     }
@@ -125,8 +131,13 @@ impl Kept {
 
     /// Those that have expired.
     pub(crate) fn expired(&self) -> u64 {
-        let counts = [self.protected, self.locked, self.faulty];
+        let counts = [self.protected, self.locked, self.faulty, self.slow];
         (counts.iter()).fold(0, |sum, count| sum.saturating_add(count.rows))
+    }
+
+    /// Those that the next run is unlikely to delete, although they cause no error.
+    pub(crate) fn stuck(&self) -> u64 {
+        self.protected.rows.saturating_add(self.slow.rows)
     }
 
     /// Each kind that occurred, as a clause of a summary with its explanation.
@@ -148,6 +159,7 @@ impl Kept {
                 "because of errors",
                 "their delete failed, or they were skipped after several that did",
             ),
+            (self.slow, "whose delete takes too long", SLOW_REMEDY),
             (
                 self.unreadable,
                 "with an unreadable time",
@@ -167,6 +179,7 @@ impl Kept {
             ("protected_rows", self.protected.rows),
             ("locked_rows", self.locked.rows),
             ("faulty_rows", self.faulty.rows),
+            ("slow_rows", self.slow.rows),
             // This gauge was released with the placeholders in it.
             (
                 "unreadable_rows",

@@ -52,6 +52,8 @@ pub(crate) enum Stage {
     Sweep,
     /// It has met only unreadable times, and looks for one that it can read.
     FindTime(Counter),
+    /// It could delete none of the expired rows, and counts the table to see if they are most of it.
+    FindShare(Counter),
     /// It counts the rows that were overdue at this time.
     FindOverdue(TimestampMs, Tally),
 }
@@ -85,6 +87,9 @@ pub(crate) struct Cursor {
     pub(crate) deleted_earlier: u64,
     #[serde(default)]
     pub(crate) faults: Faults,
+    /// Whether the sweep has returned to the rows that were too slow for an ordinary batch.
+    #[serde(default)]
+    pub(crate) is_patient: bool,
     /// Whether the sweep has stopped early, because it has used up what `max-delete` allowed.
     #[serde(default)]
     pub(crate) is_exhausted: bool,
@@ -132,6 +137,7 @@ impl Cursor {
             deleted_children: ChildRows::default(),
             deleted_earlier: replaced.map_or(0, |old| old.deleted_earlier + old.deleted),
             faults: Faults::default(),
+            is_patient: false,
             is_exhausted: false,
             is_catching_up: false,
             pause: Pause::None,
@@ -155,9 +161,10 @@ impl Cursor {
             || self.pace.is_smaller_than(earlier.pace)
     }
 
-    /// Whether the sweep has deleted nothing, and has met rows that would then fail the run.
+    /// Whether the sweep has deleted nothing, and has met rows that could then fail the run.
     pub(crate) fn is_failing_so_far(&self) -> bool {
-        self.deleted == 0 && (self.faults.first.is_some() || self.kept.are_only_unreadable())
+        let has_kept_rows = self.kept.are_only_unreadable() || self.kept.stuck() > 0;
+        self.deleted == 0 && (self.faults.first.is_some() || has_kept_rows)
     }
 
     pub(crate) fn has_started(&self) -> bool {

@@ -1,4 +1,5 @@
 //! Decides how a sweep gets past rows whose delete fails by mistake, such as a broken trigger's.
+//! A delete that takes too long counts as such a fault.
 //!
 //! After a few faults in a row, it skips ahead and tries one row, doubling the distance as it goes.
 //! If that row can be deleted, some of the skipped ones probably can too, so it goes back to them.
@@ -51,6 +52,10 @@ impl Faults {
     pub(crate) fn record(&mut self, error: &Error) {
         let quote = || error.to_string().chars().take(QUOTED_CHARS).collect();
         self.first.get_or_insert_with(quote);
+        self.extend_streak();
+    }
+
+    pub(crate) fn extend_streak(&mut self) {
         self.streak = self.streak.saturating_add(1);
         if self.streak > TOLERATED {
             self.is_skip_due = self.credit == 0;
@@ -83,6 +88,14 @@ impl Faults {
         }
         (self.streak, self.skips) = (0, 0);
         self.latest_skip.take()
+    }
+
+    /// Forgets all but the first error, for a pass in which other rows may fail.
+    pub(crate) fn start_afresh(&mut self) {
+        *self = Self {
+            first: self.first.take(),
+            ..Self::default()
+        };
     }
 
     /// Notes that the sweep has reached its end, and returns the place for another pass.

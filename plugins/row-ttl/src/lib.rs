@@ -7,13 +7,13 @@
 //! | Subject | Modules |
 //! |---|---|
 //! | Which rows have expired | `config`, `condition`, `expiry`, `local_times`, `clocks`, `row_security` |
-//! | The table | `catalog`, `target`, `references`, `tokens` |
+//! | The table | `catalog`, `target`, `references`, `tokens`, `history`, `migration` |
 //! | Which rows are protected | `protection`, `guards`, `hazards`, `cascades`, `blind_spots`, `triggers` |
 //! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
 //! | Counting | `scan`, `tally`, `sample` |
-//! | A run | `run`, `cursor`, `outcome`, `overdue`, `pause` |
+//! | A run | `run`, `cursor`, `outcome`, `stall`, `overdue`, `pause` |
 //! | Limits and approvals | `selection`, `limit`, `survey`, `budget` |
-//! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `trigger_watch`, `pace`, `obstacle`, `faults` |
+//! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `trigger_watch`, `pace`, `obstacle`, `faults`, `slow` |
 //! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
 //! | A dry run | `forecast`, `losses`, `preview`, `advice` |
 
@@ -39,12 +39,14 @@ mod faults;
 mod forecast;
 mod guards;
 mod hazards;
+mod history;
 mod keys;
 mod limit;
 mod lineage;
 mod listing;
 mod local_times;
 mod losses;
+mod migration;
 mod obstacle;
 mod outcome;
 mod overdue;
@@ -62,6 +64,8 @@ mod run;
 mod sample;
 mod scan;
 mod selection;
+mod slow;
+mod stall;
 mod statements;
 mod stride;
 mod survey;
@@ -78,6 +82,8 @@ mod walk;
 mod words;
 mod zone;
 
+use std::time::Duration;
+
 use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs, approval};
 use aedile_turns::Turns;
 
@@ -91,7 +97,7 @@ use self::hazards::Archiver;
 use self::limit::Limit;
 use self::pause::Gate;
 use self::row_security::Security;
-use self::run::Run;
+use self::run::{Conclusion, Run};
 use self::selection::Standing;
 use self::sweep::Sweep;
 use self::target::Target;
@@ -144,14 +150,35 @@ impl Setup<'_> {
 }
 
 fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
-    let turns = Turns::start(host);
-    let mut config = Config::parse(keys).map_err(Failure::Reject)?;
+    let start = (Turns::start(host), host.wall_left());
+    let config = Config::parse(keys).map_err(Failure::Reject)?;
     selection::check_ttl(host, &config)?;
     let run = host.current_run()?.id;
-    let db = Db::open(host, &config.database)?;
+    let database = config.database.clone();
+    let db = Db::open(host, &database)?;
     if run == DRY_RUN && db.invents_results(host)? {
         return Ok(preview::unchecked(&config.database));
     }
+    match expire(host, db, &run, keys, config, start) {
+        result if run == DRY_RUN => result?,
+        Ok(conclusion) => {
+            migration::forget(host);
+            conclusion
+        }
+        Err(Failure::Reject(reason)) => Err(migration::excuse(host, reason)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Checks the tables, and works on them. It fails if they or the database do not allow that.
+fn expire(
+    host: &mut impl Host,
+    db: Db<'_>,
+    run: &str,
+    keys: &Keys,
+    mut config: Config,
+    (turns, wall): (Turns, Duration),
+) -> Result<Conclusion, Failure> {
     let table = catalog::find(host, db, &config)?;
     config.zone = local_times::zone(host, db, &table, &config)?;
     let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
@@ -168,7 +195,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     };
     let walker_at = |now: TimestampMs| Walker::new(db, &target, now, config.ttl);
 
-    let owner = cursor::owner(&run, keys, &target);
+    let owner = cursor::owner(run, keys, &target);
     let stored = Cursor::load(host, owner);
     let clocks = Clocks::read(host, db)?;
     let now = if run == DRY_RUN {
@@ -180,7 +207,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
             if !db.executes_writes(host)? {
                 clocks.warn_of_lag(host);
                 preview.announce_hold(host, clocks.earlier())?;
-                return Ok(preview.report(host));
+                return Ok(Ok(preview.report(host)));
             }
             let walker = walker_at(host.now())?;
             forecast::make(host, &walker, setup)?.report(host);
@@ -197,7 +224,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     // A run that is approved while it counts starts again, with the approved cutoff.
     let is_answered = approval::pending(host, &config.selection).is_some();
     let stored = stored.filter(|cursor| !(is_answered && cursor.is_counting()));
-    let mut gate = Gate::open(host, &config, &run)?;
+    let mut gate = Gate::open(host, &config, run)?;
     let has_started = stored.as_ref().is_some_and(Cursor::has_started);
     let is_held = match &mut gate {
         Some(gate) if !has_started => gate.answer(host)? != Some(false),
@@ -209,13 +236,13 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let budget = if is_held || stored.as_ref().is_some_and(Cursor::has_given_up) {
         None
     } else {
-        open_budget(host, &run, setup, stored.as_ref(), began)?
+        open_budget(host, run, setup, stored.as_ref(), began)?
     };
     let began = budget.as_ref().map_or(began, Budget::began);
     let walker = walker_at(began.min(now))?;
     let mut cursor = match stored {
         Some(cursor) => cursor,
-        None => Cursor::start(host, &run, owner, began, &walker)?,
+        None => Cursor::start(host, run, owner, began, &walker)?,
     };
     if is_held {
         cursor.stage = Stage::Held;
@@ -226,6 +253,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
         budget,
         setup,
         turns,
+        wall,
         protection: None,
         safeguards: None,
         listing: None,

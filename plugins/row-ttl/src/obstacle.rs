@@ -14,8 +14,6 @@ pub(crate) enum Setback {
     Obstructed(Obstacle, Error),
     /// By the time that it had its locks, another transaction had given a row a reason to stay.
     Outdated,
-    /// It has exceeded its own time limit.
-    TooSlow,
     /// It would have deleted this many rows, which is more than it may.
     TooLarge(u64),
     /// The run cannot go on.
@@ -34,6 +32,8 @@ pub(crate) enum Obstacle {
     /// A foreign key, or a trigger that raises an error on purpose.
     Protection,
     Lock,
+    /// The delete has exceeded a time limit.
+    Slowness,
     /// Any other permanent error.
     Fault,
 }
@@ -44,6 +44,7 @@ impl Obstacle {
         match error.kind {
             // SQLite locks the whole file.
             ErrorKind::Conflict if dialect != Dialect::Sqlite => Some(Self::Lock),
+            ErrorKind::Timeout => Some(Self::Slowness),
             ErrorKind::Constraint | ErrorKind::Statement | ErrorKind::Denied => {
                 let is_intended = match dialect {
                     Dialect::Postgres => is_intended_on_postgres(error, reach),

@@ -6,7 +6,7 @@ use aedile_plugin::{Failure, Report};
 use jiff::Timestamp;
 
 use crate::catalog::Name;
-use crate::counts::{ChildRows, Count, Kept};
+use crate::counts::{ChildRows, Count, Kept, SLOW_REMEDY};
 use crate::limit::{Approval, Limit};
 use crate::pause::{self, Pause};
 use crate::words;
@@ -36,6 +36,8 @@ pub(crate) enum End {
     /// It has not started to delete.
     OverLimit(Excess),
     NoReadableTime,
+    /// The job has long deleted nothing, and the rows that it must keep are most of this many.
+    Stalled(u64),
     /// `pause-while` has been null for too long.
     NoAnswer,
     /// This many rows remain that have been expired for longer than `max-overdue`.
@@ -62,6 +64,8 @@ pub(crate) struct Progress<'a> {
     pub(crate) pause: Pause,
     /// Further clauses for its summary.
     pub(crate) warnings: Vec<&'static str>,
+    /// What would release protected rows.
+    pub(crate) advice: Vec<String>,
 }
 
 impl Progress<'_> {
@@ -89,13 +93,14 @@ impl Progress<'_> {
         }
     }
 
-    /// The result of a run's last tick, which has deleted `done` rows. Protected rows alone are no
+    /// The result of a run's last tick, which has deleted `done` rows. Some protected rows are no
     /// failure, because they may be intended, and would fail every run.
     pub(crate) fn finished(&self, end: End, done: u64) -> Result<Report, Failure> {
         let table = self.table;
         let reason = match (end, self.first_fault) {
             (End::OverLimit(excess), _) => self.refusal(excess),
             (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
+            (End::Stalled(size), _) => self.stall(size),
             (End::NoAnswer, _) => format!(
                 "`pause-while` has stayed null, so the run has stopped; {}; {}",
                 pause::NULL_REMEDY,
@@ -164,6 +169,21 @@ impl Progress<'_> {
         )
     }
 
+    fn stall(&self, size: u64) -> String {
+        let cause = format!(
+            "no expired row of {} can be deleted, and they are {} of its {}",
+            self.table,
+            self.kept.stuck(),
+            Count::exactly(size)
+        );
+        let mut clauses = [vec![cause], self.remarks(), self.advice.clone()].concat();
+        if self.kept.slow.rows > 0 {
+            clauses.push(SLOW_REMEDY.to_owned());
+        }
+        clauses.push("if they are meant to stay, leave them out with `where`".to_owned());
+        clauses.join("; ")
+    }
+
     fn deletion(&self) -> String {
         let (rows, cutoff) = (
             Count::exactly(self.deleted),
@@ -224,6 +244,7 @@ mod tests {
             (End::Complete, 1, Some("broken"), true),
             (End::Complete, 0, Some("broken"), false),
             (End::NoReadableTime, 0, None, false),
+            (End::Stalled(9), 0, None, false),
             (End::NoAnswer, 1, None, false),
             (overdue, 1, None, false),
         ] {
@@ -245,6 +266,7 @@ mod tests {
                 is_catching_up: false,
                 pause: Pause::None,
                 warnings: Vec::new(),
+                advice: Vec::new(),
             };
             let result = progress.finished(end, 0);
             assert_eq!(result.is_ok(), succeeds, "{result:?}");

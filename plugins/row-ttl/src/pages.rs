@@ -16,7 +16,7 @@ pub(crate) struct Location {
 }
 
 impl Location {
-    fn page_start(page: u64) -> Self {
+    pub(crate) fn page_start(page: u64) -> Self {
         Self {
             page: page.try_into().unwrap_or(u32::MAX),
             ..Self::default()

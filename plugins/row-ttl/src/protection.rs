@@ -14,7 +14,7 @@ use crate::references::Reach;
 use crate::selection::Standing;
 use crate::trigger_watch::TriggerWatch;
 use crate::walk::Walker;
-use crate::{Setup, blind_spots, row_security};
+use crate::{Setup, blind_spots, history, row_security};
 
 #[derive(Debug)]
 pub(crate) struct Protection {
@@ -60,6 +60,7 @@ impl Protection {
             root,
             reach: &reach,
         };
+        history::check(host, db, lineage)?;
         blind_spots::check_triggers(host, db, lineage, &hazards)?;
         blind_spots::check_hidden_archives(host, db, setup, lineage)?;
         let trigger_watch = TriggerWatch::new(db.dialect, &reach, &hazards);

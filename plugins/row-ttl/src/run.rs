@@ -11,6 +11,7 @@ use crate::counts::{Count, Kept};
 use crate::cursor::{Cursor, Stage};
 use crate::deadline::Deadline;
 use crate::disposal::Disposal;
+use crate::limit::Base;
 use crate::outcome::{End, Excess, Progress};
 use crate::pause::{self, Gate, Pause};
 use crate::row_security::SEES_NO_ROW;
@@ -21,7 +22,7 @@ use crate::sweep::Sweep;
 use crate::tally::{Accuracy, Tally};
 use crate::wait::wait;
 use crate::walk::Walker;
-use crate::{overdue, words};
+use crate::{advice, overdue, stall, words};
 
 /// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
 const DELETING_TIME: Duration = Duration::from_secs(2);
@@ -33,6 +34,9 @@ const WAITING_TIME: Duration = Duration::from_secs(10);
 
 const PAUSED: &str = "stopped because `pause-while` stayed true, and left the rest to the next run";
 const EXHAUSTED: &str = "stopped at `max-delete`, and left the other expired rows to the next run";
+
+/// What a tick makes of its run, once nothing has kept it from its work.
+pub(crate) type Conclusion = Result<Report, Failure>;
 
 #[derive(Debug)]
 pub(crate) struct Run<'a> {
@@ -68,13 +72,14 @@ impl<'a> Run<'a> {
         })
     }
 
-    pub(crate) fn tick(mut self, host: &mut impl Host) -> Result<Report, Failure> {
+    pub(crate) fn tick(mut self, host: &mut impl Host) -> Result<Conclusion, Failure> {
         let first = self.sweep.cursor.clone();
         let checking = Deadline::after(host, CHECKING_TIME);
         let result = self.work(host, checking);
         let done = self.sweep.cursor.deleted - first.deleted;
         if done > 0 {
             host.count("deleted_rows", done);
+            stall::note_deletion(host, &self.sweep.walker.statements.target.name);
         }
         let children = self.sweep.cursor.deleted_children.total() - first.deleted_children.total();
         if children > 0 {
@@ -85,7 +90,7 @@ impl<'a> Run<'a> {
             approval::settle(host, &self.config.selection)?;
         }
         let failure = match result {
-            Ok(Some(end)) => return self.finish(host, end, done),
+            Ok(Some(end)) => return Ok(self.finish(host, end, done)),
             Ok(None) => None,
             Err(failure) => Some(failure),
         };
@@ -107,12 +112,14 @@ impl<'a> Run<'a> {
         }
         self.sweep.cursor.is_catching_up = overdue::was_behind(host, self.config.fingerprint);
         self.sweep.cursor.save(host)?;
-        Ok(self.progress(host).unfinished(done))
+        Ok(Ok(self.progress(host).unfinished(done)))
     }
 
     /// Works until the run ends or the tick's time is up.
     fn work(&mut self, host: &mut impl Host, checking: Deadline) -> Result<Option<End>, Failure> {
         let deleting = Deadline::after(host, DELETING_TIME);
+        // A slow row needs almost a whole tick.
+        let starting = Deadline::after(host, DELETING_TIME.min(self.sweep.wall / 10));
         let waiting = Deadline::after(host, WAITING_TIME);
         loop {
             if let Some(end) = self.step(host)? {
@@ -122,6 +129,7 @@ impl<'a> Run<'a> {
             let deadline = match cursor.stage {
                 _ if cursor.pause.is_waiting() => waiting,
                 Stage::Held => return Ok(None),
+                Stage::Sweep if cursor.is_patient => starting,
                 Stage::Sweep if !cursor.is_failing_so_far() => deleting,
                 _ => checking,
             };
@@ -166,19 +174,29 @@ impl<'a> Run<'a> {
             Stage::Survey(_) => self.survey(host),
             Stage::Sweep => {
                 self.sweep.step(host)?;
-                let Sweep { walker, cursor, .. } = &mut self.sweep;
-                if cursor.route.next().is_some() {
+                if self.sweep.cursor.route.next().is_some()
+                    || self.sweep.return_to_slow_rows(host)?
+                {
                     return Ok(None);
                 }
+                let Sweep { walker, cursor, .. } = &self.sweep;
                 let mut kept = cursor.kept;
                 kept += walker.kept_elsewhere(host, &cursor.route)?;
-                self.check_times(host, kept)
+                self.check_kept(host, kept)
             }
             Stage::FindTime(times) => {
                 times.step(host, walker)?;
                 match times.rows() {
                     found if found.rows > 0 => self.check_overdue(host),
                     found => Ok((!found.is_partial).then_some(End::NoReadableTime)),
+                }
+            }
+            Stage::FindShare(size) => {
+                size.step(host, walker)?;
+                match stall::is_most(cursor.kept.stuck(), size.rows()) {
+                    Some(true) => Ok(Some(End::Stalled(size.rows().rows))),
+                    Some(false) => self.check_overdue(host),
+                    None => Ok(None),
                 }
             }
             Stage::FindOverdue(at, tally) => {
@@ -219,7 +237,7 @@ impl<'a> Run<'a> {
             None => Ok(None),
             Some(Finding::Nothing(kept)) => {
                 approval::release(host);
-                self.check_times(host, kept)
+                self.check_kept(host, kept)
             }
             Some(Finding::Allowed(rows)) => {
                 approval::release(host);
@@ -256,10 +274,17 @@ impl<'a> Run<'a> {
     }
 
     /// Starts the stage after the sweep, which has kept these rows.
-    fn check_times(&mut self, host: &impl Host, kept: Kept) -> Result<Option<End>, Failure> {
+    fn check_kept(&mut self, host: &mut impl Host, kept: Kept) -> Result<Option<End>, Failure> {
         let Sweep { walker, cursor, .. } = &mut self.sweep;
+        let table = &walker.statements.target.name;
         let end = if cursor.deleted == 0 && kept.are_only_unreadable() {
             cursor.stage = Stage::FindTime(Counter::times(host, walker)?);
+            None
+        } else if cursor.deleted == 0
+            && !cursor.is_exhausted
+            && stall::is_suspected(host, table, kept)
+        {
+            cursor.stage = Stage::FindShare(Counter::size(host, walker, Base::Table)?);
             None
         } else {
             self.check_overdue(host)?
@@ -303,15 +328,32 @@ impl<'a> Run<'a> {
         match end {
             End::Overdue(..) => overdue::remember(host, self.config.fingerprint)?,
             End::Complete => overdue::forget(host),
-            End::OverLimit(_) | End::NoReadableTime | End::NoAnswer => {}
+            End::OverLimit(_) | End::NoReadableTime | End::Stalled(_) | End::NoAnswer => {}
         }
         let progress = Progress {
             warnings,
+            advice: self.advice(host, end)?,
             ..self.progress(host)
         };
         let report = progress.finished(end, done)?;
         Cursor::clear(host);
         Ok(report)
+    }
+
+    fn advice(&self, host: &impl Host, end: End) -> Result<Vec<String>, Failure> {
+        let (End::Stalled(_), Some(protection)) = (end, &self.sweep.protection) else {
+            return Ok(Vec::new());
+        };
+        let Walker { db, statements } = &self.sweep.walker;
+        let archive = self.sweep.setup.disposal.and_then(Disposal::archive_name);
+        let table = &statements.target.name;
+        Ok(advice::clauses(
+            host,
+            *db,
+            table,
+            &protection.reach,
+            archive,
+        )?)
     }
 
     fn progress(&self, host: &impl Host) -> Progress<'_> {
@@ -331,6 +373,7 @@ impl<'a> Run<'a> {
             is_catching_up: cursor.is_catching_up,
             pause: cursor.pause,
             warnings: Vec::new(),
+            advice: Vec::new(),
         }
     }
 }

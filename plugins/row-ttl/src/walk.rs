@@ -77,6 +77,13 @@ pub(crate) struct Census {
 }
 
 impl Census {
+    pub(crate) fn of_expired(expired: u64) -> Self {
+        Self {
+            expired,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn add(&mut self, verdict: Verdict, rows: u64) {
         *match verdict {
             Verdict::Live => &mut self.live,

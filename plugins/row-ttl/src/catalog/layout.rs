@@ -59,10 +59,12 @@ pub(crate) enum Trait {
     Heirs,
     /// Those have further columns.
     WiderHeirs,
+    /// The database or an extension keeps its deleted rows in a history.
+    Versioned,
 }
 
 impl Trait {
-    const NAMES: [(&str, Self); 7] = [
+    const NAMES: [(&str, Self); 8] = [
         ("no transactions", Self::NoTransactions),
         ("unlogged", Self::Unlogged),
         ("delete rules", Self::DeleteRules),
@@ -70,6 +72,7 @@ impl Trait {
         ("no insert policy", Self::NoInsertPolicy),
         ("heirs", Self::Heirs),
         ("wider heirs", Self::WiderHeirs),
+        ("versioned", Self::Versioned),
     ];
 
     /// Fails on the first of a table's traits that is unwanted.
@@ -84,6 +87,7 @@ impl Trait {
             Some(Self::InsertRules) => "has a rule that changes what an INSERT does",
             Some(Self::NoInsertPolicy) => "has row security, and no policy lets this login insert",
             Some(Self::Heirs) => "has inheriting tables, to which its foreign key does not apply",
+            Some(Self::Versioned) => "keeps its deleted rows in a history",
             Some(Self::WiderHeirs) => {
                 "has inheriting tables with further columns, which would be lost"
             }
@@ -122,7 +126,11 @@ fn statement(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<String
     }
 }
 
-fn columns(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Vec<Definition>, Error> {
+pub(super) fn columns(
+    host: &impl Host,
+    db: Db<'_>,
+    table: &Name,
+) -> Result<Vec<Definition>, Error> {
     let query = queries(db.dialect).definitions;
     let rows = db.query(host, query, (&table.schema, &table.table))?;
     rows.iter().map(definition).collect()

@@ -5,6 +5,7 @@ mod mysql;
 mod postgres;
 mod privileges;
 mod sqlite;
+mod storage;
 mod trigger_text;
 
 use std::fmt;
@@ -13,9 +14,10 @@ use aedile_plugin::sql::{Dialect, Error, Row};
 use aedile_plugin::{Failure, Host};
 
 pub(crate) use self::layout::{Definition, Filling, Layout, Nulls, Trait, traits};
-pub(crate) use self::postgres::{Removals, deleted_rows, heap, relatives};
+pub(crate) use self::postgres::{Removals, deleted_rows, relatives};
 pub(crate) use self::privileges::{grant, grant_to_see, hidden_parent, may_hide_tables};
 pub(crate) use self::sqlite::Affinity;
+pub(crate) use self::storage::heap;
 use crate::config::Config;
 use crate::db::Db;
 
@@ -404,11 +406,33 @@ pub(crate) fn triggered_writes(
     Ok(found)
 }
 
+/// The history to which a trigger or a rule copies each deleted row, as far as the login sees them.
+pub(crate) fn history(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<String>, Error> {
+    let sources = if db.dialect == Dialect::Postgres {
+        let rows = db.query(host, postgres::ON_EVERY_DELETE, [table.quote(db.dialect)?])?;
+        let sources = rows.iter().map(|row| text(row, "source"));
+        sources.collect::<Result<_, _>>()?
+    } else {
+        triggers(host, db, Event::Delete, table)?
+    };
+    if sources.is_empty() {
+        return Ok(None);
+    }
+    let mut columns = layout::columns(host, db, table)?;
+    columns.retain(|column| column.filling != Filling::Generated);
+    let names = Vec::from_iter(columns.iter().map(|column| column.name.as_str()));
+    let history = |source: &String| trigger_text::history_in(source, db.dialect, &names);
+    Ok(sources.iter().find_map(history))
+}
+
 /// The table's number of rows by the database's statistics, which can be far out of date.
 pub(crate) fn estimate(host: &impl Host, db: Db<'_>, table: &Name) -> Result<Option<u64>, Error> {
     let Some(query) = queries(db.dialect).estimate else {
         return Ok(None);
     };
+    if db.dialect == Dialect::Postgres && !storage::is_local(host, db, table)? {
+        return Ok(None);
+    }
     db.value(host, query, (&table.schema, &table.table))
 }
 

@@ -44,9 +44,13 @@ pub(super) const QUERIES: Queries = Queries {
         FROM information_schema.columns WHERE table_schema = ? AND table_name = ?
         ORDER BY ordinal_position",
     traits: Some(
-        "SELECT 'no transactions' AS name FROM information_schema.tables
-        WHERE table_schema = ? AND table_name = ? AND engine <> 'InnoDB' AND engine NOT IN (
-            SELECT engine FROM information_schema.engines WHERE transactions = 'YES' AND xa = 'YES')",
+        "SELECT name FROM information_schema.tables,
+            (SELECT 'no transactions' AS name UNION ALL SELECT 'versioned') AS traits
+        WHERE table_schema = ? AND table_name = ? AND CASE name
+            WHEN 'versioned' THEN table_type = 'SYSTEM VERSIONED'
+            ELSE engine <> 'InnoDB' AND engine NOT IN (
+                SELECT engine FROM information_schema.engines
+                WHERE transactions = 'YES' AND xa = 'YES') END",
     ),
 };
 

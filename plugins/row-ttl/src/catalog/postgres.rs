@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Dialect, Error, Row};
 
-use super::{Column, Heap, IndexPart, Kind, Name, Queries, Role, Table, indexes, text};
-use crate::db::{Db, tolerate};
+use super::{Column, IndexPart, Kind, Name, Queries, Role, Table, heap, indexes, text};
+use crate::db::Db;
 
 /// Takes a schema and a table. `family` has that table, its partitions and its inheriting tables.
 macro_rules! with_family {
@@ -17,6 +17,7 @@ macro_rules! with_family {
             UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)"
     };
 }
+pub(super) use with_family;
 
 pub(super) const QUERIES: Queries = Queries {
     // `to_regclass` follows the search path, but also shortens long names.
@@ -105,7 +106,8 @@ pub(super) const QUERIES: Queries = Queries {
             CASE WHEN NOT attnotnull THEN 'kept' END AS nulls,
             CASE WHEN is_generated THEN 'generated' WHEN has_default THEN 'default' END AS filling
         FROM typed JOIN pg_type t ON t.oid = type WHERE typtype <> 'd' ORDER BY attnum",
-    // A rule's type 3 stands for `INSERT`, and 4 for `DELETE`. The role 0 is `PUBLIC`.
+    // A rule's type 3 stands for `INSERT`, and 4 for `DELETE`. The role 0 is `PUBLIC`. The
+    // versioning triggers are those of the extensions `temporal_tables` and `periods`.
     traits: Some(concat!(
         with_family!(),
         ",
@@ -119,6 +121,12 @@ pub(super) const QUERIES: Queries = Queries {
                 SELECT FROM pg_policy, unnest(polroles) AS role
                 WHERE polrelid = c.oid AND polpermissive AND polcmd IN ('a', '*')
                 AND CASE WHEN role = 0 THEN true ELSE pg_has_role(role, 'USAGE') END)),
+            ('versioned', EXISTS (
+                SELECT FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
+                WHERE tgrelid = ANY (ARRAY(TABLE family)) AND tgtype & 8 > 0
+                AND tgenabled IN ('O', 'A') AND tgqual IS NULL
+                AND (proname = 'versioning' AND tgnargs >= 3
+                    OR proname = 'write_history' AND pronamespace = to_regnamespace('periods')))),
             ('heirs', relkind = 'r' AND (SELECT count(*) FROM parts) > 1),
             ('wider heirs', relkind = 'r' AND EXISTS (
                 SELECT attname FROM pg_attribute
@@ -151,6 +159,14 @@ const REMOVALS: &str = concat!(
     FROM family"
 );
 
+/// The `source` of the triggers and rules that every delete from a table sets off.
+pub(super) const ON_EVERY_DELETE: &str = "
+    SELECT prosrc AS source FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
+    WHERE tgrelid = $1::text::regclass AND tgtype & 8 > 0 AND NOT tgisinternal
+        AND tgenabled IN ('O', 'A') AND tgqual IS NULL
+    UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite
+    WHERE ev_class = $1::text::regclass AND ev_type = '4' AND ev_enabled IN ('O', 'A')";
+
 /// Follows domains to their base types.
 const COLUMNS: &str = "
     WITH RECURSIVE typed AS (
@@ -179,27 +195,6 @@ const INDEXES: &str = "
         OR pg_get_expr(indpred, indrelid) = '(' || quote_ident(lead.attname) || ' IS NOT NULL)')
     ORDER BY relname, n";
 
-/// A smaller table is cheap to read in any order, and the planner would scan all of it each time.
-const MIN_PAGES: u64 = 100;
-
-/// Scans of a range of `ctid` need version 14, and a privilege on the whole table. The bit 8 stands
-/// for `DELETE`.
-const HEAP: &str = "
-    WITH RECURSIVE family AS (
-        SELECT $1::text::regclass::oid AS oid
-        UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = family.oid)
-    SELECT count(*) FILTER (WHERE relkind = 'r') AS tables,
-        bool_or(relkind = 'p') AS is_partitioned,
-        max(pages) AS largest, sum(pages)::bigint AS pages,
-        bool_or(relhasrules OR relrowsecurity OR relhastriggers AND EXISTS (
-            SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 8 > 0)) AS has_delete_hooks,
-        bool_or(coalesce(pg_relation_size(reltoastrelid), 0) > 0) AS has_large_values
-    FROM unnest(ARRAY(TABLE family)) AS member (oid) JOIN pg_class c USING (oid),
-        coalesce(pg_relation_size(oid) / current_setting('block_size')::int, 0) AS pages
-    HAVING current_setting('server_version_num')::int >= 140000
-        AND has_table_privilege($1::text::regclass, 'SELECT')
-        AND bool_and(relkind = 'p' OR relam = (SELECT oid FROM pg_am WHERE amname = 'heap'))";
-
 pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Table, Error> {
     let quoted = name.quote(db.dialect)?;
     let columns = db.query(host, COLUMNS, [&quoted])?;
@@ -211,23 +206,6 @@ pub(super) fn describe(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Tabl
         indexes: indexes(&parts),
         heap: heap(host, db, name)?,
     })
-}
-
-/// The table's pages, unless it is better or only possible to read it by an index.
-pub(crate) fn heap(host: &impl Host, db: Db<'_>, name: &Name) -> Result<Option<Heap>, Error> {
-    let rows = tolerate(db.query(host, HEAP, [&name.quote(db.dialect)?]))?;
-    let Some(row) = rows.as_deref().and_then(<[Row]>::first) else {
-        return Ok(None);
-    };
-    let heap = Heap {
-        tables: row.get("tables")?,
-        is_partitioned: row.get("is_partitioned")?,
-        end: row.get("largest")?,
-        pages: row.get("pages")?,
-        has_delete_hooks: row.get("has_delete_hooks")?,
-        has_large_values: row.get("has_large_values")?,
-    };
-    Ok((heap.pages >= MIN_PAGES).then_some(heap))
 }
 
 /// A table and those that share rows with it, through partitioning or inheritance.

@@ -44,6 +44,52 @@ pub(super) fn writes_in(source: &str, dialect: Dialect) -> Vec<(Event, Vec<Strin
     writes
 }
 
+/// The history into which a source inserts all these columns of the deleted row. An insert does not
+/// count once the source has looked at the row or the session, which may decide whether it happens.
+pub(super) fn history_in(source: &str, dialect: Dialect, columns: &[&str]) -> Option<String> {
+    const WITNESSES: [&str; 4] = ["old", "current_user", "session_user", "current_setting"];
+    let all: Vec<_> = tokens(source, dialect).collect();
+    for statement in all.split(|token| *token == Token::Symbol(';')) {
+        let start = statement.iter().position(|token| token.is("insert"));
+        let (before, insert) = statement.split_at(start.unwrap_or(statement.len()));
+        let is_witness = |token: &Token| {
+            WITNESSES.iter().any(|word| token.is(word))
+                || (dialect == Dialect::Mysql && token.is("user"))
+        };
+        if before.iter().any(is_witness) {
+            return None;
+        }
+        let table = first_name(insert.get(1..).unwrap_or_default()).join(".");
+        if is_history(&table) && has_whole_row(insert, columns) {
+            return Some(table);
+        }
+    }
+    None
+}
+
+/// Only its name tells a history from an audit log, which is meant to outlast the row.
+fn is_history(table: &str) -> bool {
+    let name = table.to_lowercase();
+    name.contains("histor") || name.ends_with("_hist") || name.ends_with("versions")
+}
+
+fn has_whole_row(statement: &[Token], columns: &[&str]) -> bool {
+    let mut missing = columns.to_vec();
+    for position in (0..statement.len()).filter(|&position| statement[position].is("old")) {
+        match &statement[position + 1..] {
+            [
+                Token::Symbol('.'),
+                Token::Word(name) | Token::Quoted(name),
+                ..,
+            ] => {
+                missing.retain(|column| !column.eq_ignore_ascii_case(name));
+            }
+            _ => return true,
+        }
+    }
+    missing.is_empty()
+}
+
 /// Whether SQLite's `CREATE TABLE` lets any write replace rows.
 pub(super) fn replaces_on_conflict(definition: &str) -> bool {
     let is_clause = |pair: &[Token]| pair[0].is("conflict") && pair[1].is("replace");
@@ -101,6 +147,31 @@ mod tests {
     fn the_first_verb_is_the_event() {
         let source = r#"CREATE TRIGGER "delete" AFTER UPDATE OF a ON t BEGIN DELETE FROM u; END"#;
         assert_eq!(event_of(source), Some(Event::Update));
+    }
+
+    #[test]
+    fn only_a_whole_row_that_always_goes_to_a_history_is_moved() {
+        for (source, is_moved) in [
+            ("INSERT INTO t_history SELECT OLD.*, current_user", true),
+            ("INSERT INTO history.t VALUES (to_jsonb(OLD))", true),
+            (
+                "IF TG_OP = 'DELETE' THEN INSERT INTO t_hist VALUES (old.a, old.\"b\"); END IF",
+                true,
+            ),
+            (
+                "INSERT INTO t_history VALUES (OLD.a, now()); RETURN OLD",
+                false,
+            ),
+            ("INSERT INTO audit SELECT OLD.*", false),
+            ("IF OLD.b THEN INSERT INTO t_history SELECT OLD.*", false),
+            (
+                "IF current_user = 'jobs' THEN RETURN NULL; END IF; INSERT INTO t_history SELECT OLD.*",
+                false,
+            ),
+        ] {
+            let found = history_in(source, Dialect::Postgres, &["a", "b"]);
+            assert_eq!(found.is_some(), is_moved, "{source}");
+        }
     }
 
     #[test]

@@ -62,8 +62,8 @@ impl<'a> Statements<'a> {
     /// Makes a query lock its rows. A transaction on SQLite has locked the whole file.
     pub(crate) fn locking(&self, query: Statement) -> Statement {
         match self.target.dialect {
-            Dialect::Mysql => query.map(|text| text + " FOR UPDATE"),
-            _ => query,
+            Dialect::Mysql => query.map(|text| self.limited(text + " FOR UPDATE")),
+            _ => query.map(|text| self.limited(text)),
         }
     }
 
@@ -127,13 +127,14 @@ impl<'a> Statements<'a> {
     ) -> Statement {
         let Child { table, access, .. } = &children[position];
         let rows = self.descend(children, position, parents, parent_writes);
-        rows.map(|rows| {
+        let delete = rows.map(|rows| {
             if self.target.dialect == Dialect::Mysql {
                 return format!("DELETE {table} {rows}");
             }
             let key = qualified(table, access.fields.iter().map(|field| &field.name));
             format!("DELETE FROM {table} WHERE ({key}) IN (SELECT {key} {rows})")
-        })
+        });
+        delete.map(|text| self.limited(text))
     }
 
     /// `FROM …` with the joins from the parents down to a child.

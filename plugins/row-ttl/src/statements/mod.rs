@@ -69,6 +69,8 @@ pub(crate) struct Statements<'a> {
     pub(crate) guards: Vec<String>,
     /// Those that a batch tests as it deletes.
     pub(crate) last_guards: Vec<String>,
+    /// How long each statement of a batch may take.
+    pub(crate) time_limit_ms: Option<u128>,
 }
 
 impl<'a> Statements<'a> {
@@ -80,6 +82,7 @@ impl<'a> Statements<'a> {
             expiry: Expiry::new(target.dialect, &target.time.name, &target.meaning, cutoff),
             guards: Vec::new(),
             last_guards: Vec::new(),
+            time_limit_ms: None,
         })
     }
 
@@ -430,12 +433,20 @@ impl<'a> Statements<'a> {
 
     fn delete_where(&self, hint: Option<&str>, condition: &str) -> String {
         let table = &self.target.table;
-        match (self.target.dialect, hint) {
+        self.limited(match (self.target.dialect, hint) {
             // Only this form takes a hint.
             (Dialect::Mysql, Some(hint)) => {
                 format!("DELETE {table} FROM {table}{hint} WHERE {condition}")
             }
             _ => format!("DELETE FROM {table} WHERE {condition}"),
+        })
+    }
+
+    /// Has the host end a statement at its time limit. PostgreSQL has a setting for that.
+    fn limited(&self, text: String) -> String {
+        match (self.time_limit_ms, self.target.dialect) {
+            (None, _) | (_, Dialect::Postgres) => text,
+            (Some(ms), _) => format!("{text} /* time limit {ms} ms */"),
         }
     }
 }

@@ -17,11 +17,11 @@ use crate::guards::Strictness;
 use crate::listing::Listing;
 use crate::obstacle::{Obstacle, Setback};
 use crate::pace::{self, Aim, Search};
-use crate::pages;
 use crate::protection::Protection;
 use crate::route::Route;
 use crate::wait::wait;
 use crate::walk::{Census, Walker, Window};
+use crate::{pages, slow};
 
 /// How long a transaction should take on a server.
 const BATCH_TIME: Duration = Duration::from_millis(250);
@@ -40,6 +40,8 @@ pub(crate) struct Sweep<'a> {
     pub(crate) budget: Option<Budget>,
     pub(crate) setup: Setup<'a>,
     pub(crate) turns: Turns,
+    /// The time that this tick had at its start.
+    pub(crate) wall: Duration,
     /// These two are read when they are first needed, which an idle run never does.
     pub(crate) protection: Option<Protection>,
     pub(crate) safeguards: Option<Safeguards<'a>>,
@@ -154,6 +156,25 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
+    /// Passes the table once more if slow rows remain and are due. Returns whether it does.
+    pub(crate) fn return_to_slow_rows(&mut self, host: &mut impl Host) -> Result<bool, Failure> {
+        if self.cursor.is_exhausted {
+            return Ok(false);
+        }
+        if self.cursor.kept.slow.rows == 0 {
+            slow::forget_defeat(host);
+        } else if self.cursor.is_patient {
+            slow::remember_defeat(host, self.wall)?;
+        } else if slow::is_due(host, self.wall) {
+            self.restart(self.walker.route(host)?);
+            self.cursor.is_patient = true;
+            self.cursor.pace = self.cursor.pace.row_by_row();
+            self.cursor.faults.start_afresh();
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     /// Passes the table once more, by an index, if the sweep can have missed some of this many expired
     /// rows that remain. Returns whether it does.
     pub(crate) fn recover_missed(
@@ -219,7 +240,11 @@ impl<'a> Sweep<'a> {
             Ok(deleted) => deleted,
             Err(setback) => {
                 if let Some(obstacle) = self.recover(host, setback, expired)? {
-                    let census = self.walker.census(host, window.rows())?;
+                    let census = match obstacle {
+                        // A timeout can leave the tick without time or a session.
+                        Obstacle::Slowness => Census::of_expired(expired),
+                        _ => self.walker.census(host, window.rows())?,
+                    };
                     self.pass(window, census, obstacle);
                 }
                 return Ok(time);
@@ -301,9 +326,18 @@ impl<'a> Sweep<'a> {
     /// Prepares a transaction for up to this many expired rows.
     fn batch(&mut self, host: &mut impl Host, rows: u64) -> Result<Batch<'a>, Failure> {
         let reserved = (self.budget.as_mut()).map(|budget| budget.reserve(host, rows));
+        let time_limit = if self.cursor.is_patient && self.cursor.pace.after_failure(rows).is_none()
+        {
+            slow::patient_limit(host.wall_left())
+        } else {
+            slow::usual_limit(self.wall)
+        };
+        self.walker.statements.time_limit_ms = Some(time_limit.as_millis().max(1));
         Ok(Batch {
             max_rows: reserved.transpose()?.flatten(),
-            has_time_limit: self.cursor.pace.after_failure(rows).is_some(),
+            has_time_limit: true,
+            has_cascades: (self.protection.as_ref())
+                .is_some_and(|protection| !protection.reach.losing_tables().is_empty()),
             is_impatient: self.cursor.precautions.contains(&Precaution::ShortWaits),
             table_rows: (self.listing.as_ref()).map_or(0, |listing| listing.table_rows),
             watch: self.setup.security.watch.as_ref(),
@@ -363,7 +397,6 @@ impl<'a> Sweep<'a> {
                 None => return Ok(Some(Obstacle::Lock)),
             },
             (Setback::Fatal(failure), _) => return Err(failure),
-            (Setback::TooSlow, _) => self.cursor.pace = self.cursor.pace.row_by_row(),
             (Setback::TooLarge(rows), Some(budget)) if Some(rows) <= budget.left() => {
                 budget.reserve(host, rows)?;
             }
@@ -385,6 +418,7 @@ impl<'a> Sweep<'a> {
         let precaution = match obstacle {
             Obstacle::Protection => Some(Precaution::Guards),
             Obstacle::Lock => Some(Precaution::ShortWaits),
+            Obstacle::Slowness => return self.adapt_to_slowness(host, rows),
             Obstacle::Fault => None,
         };
         if let Some(precaution) = precaution.filter(|new| !self.cursor.precautions.contains(new)) {
@@ -406,6 +440,25 @@ impl<'a> Sweep<'a> {
             self.cursor.pace = self.cursor.pace.row_by_row();
         }
         Ok(Some(obstacle))
+    }
+
+    /// Each timeout costs seconds, so the next batch has a single row.
+    fn adapt_to_slowness(
+        &mut self,
+        host: &mut impl Host,
+        rows: u64,
+    ) -> Result<Option<Obstacle>, Error> {
+        let is_divisible = self.cursor.pace.after_failure(rows).is_some();
+        self.cursor.pace = self.cursor.pace.row_by_row();
+        if is_divisible {
+            return Ok(None);
+        }
+        if host.wall_left() > self.wall / 2 {
+            // It may have waited for a lock on a whole table.
+            batch::rehearse(host, &self.walker, self.setup.disposal)?;
+        }
+        self.cursor.faults.extend_streak();
+        Ok(Some(Obstacle::Slowness))
     }
 
     fn apply(&mut self, host: &mut impl Host, precaution: Precaution) -> Result<(), Error> {
@@ -432,6 +485,7 @@ impl<'a> Sweep<'a> {
         let count = match obstacle {
             Obstacle::Protection => &mut kept.protected,
             Obstacle::Lock => &mut kept.locked,
+            Obstacle::Slowness => &mut kept.slow,
             Obstacle::Fault => &mut kept.faulty,
         };
         *count += Count::exactly(census.expired);

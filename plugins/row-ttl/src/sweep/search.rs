@@ -16,7 +16,6 @@ use crate::pace::{MAX_SPAN, Search};
 use crate::pages;
 use crate::range::{Range, Scope, Tuple};
 use crate::route::Evasion;
-use crate::statements::Verdict;
 use crate::walk::{Census, Next, Walker, Window};
 
 /// The most listings that a lookup may need, each of which finds all its rows again.
@@ -226,7 +225,11 @@ impl Sweep<'_> {
         if let Some((window, census)) = skipped {
             let from = (self.cursor.route.clone(), self.cursor.kept);
             self.cursor.faults.skipped(Some(from));
-            self.pass(window, census, Obstacle::Fault);
+            let obstacle = match self.cursor.faults.first {
+                Some(_) => Obstacle::Fault,
+                None => Obstacle::Slowness,
+            };
+            self.pass(window, census, obstacle);
         }
         Ok(())
     }
@@ -249,8 +252,7 @@ impl Sweep<'_> {
             self.cursor.faults.skipped(None);
             return Ok(None);
         }
-        let mut census = Census::default();
-        census.add(Verdict::Expired, rows);
+        let census = Census::of_expired(rows);
         Ok(self
             .listed_window(host, rows)?
             .map(|window| (window, census)))

@@ -28,6 +28,7 @@ pub(super) const REFUSED: i32 = 6;
 pub(super) struct Kept {
     pub(super) protected: u64,
     pub(super) locked: u64,
+    pub(super) slow: u64,
     pub(super) unreadable: u64,
 }
 
@@ -423,6 +424,7 @@ impl Fixture {
             Some(Kept {
                 protected: gauge("protected_rows")?,
                 locked: gauge("locked_rows")?,
+                slow: gauge("slow_rows")?,
                 unreadable: gauge("unreadable_rows")?,
             })
         };

@@ -260,6 +260,7 @@ async fn check(fixture: &mut Fixture, case: &Case, what: &str) {
     let expected = Kept {
         protected: count(&|row| row.has_expired() && row.is_referred_to),
         locked: 0,
+        slow: 0,
         unreadable: count(&|row| row.is_selected && row.time == Time::Zero),
     };
     assert_eq!(fixture.kept().await, expected, "{what}");

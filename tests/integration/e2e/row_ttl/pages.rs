@@ -128,6 +128,7 @@ async fn rare_rows_that_must_stay_are_counted_in_a_backlog() {
         let expected = Kept {
             protected: 0,
             locked: 1,
+            slow: 0,
             unreadable: 3,
         };
         assert_eq!(fixture.kept().await, expected);
