@@ -1,17 +1,18 @@
-//! A statement's own time limit, for the databases that have no setting which limits a write.
+//! A statement's own time limit, for the databases that cannot set one for a transaction.
 
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
 
 use crate::driver::Connection;
+use crate::limits::unless_zero;
 use crate::rules::Kind;
 use crate::{Error, Rows, Statement};
 
 /// The limit of a statement that ends with a comment such as `/* time limit 3000 ms */`.
-fn time_limit(text: &str) -> Option<Duration> {
+pub(crate) fn time_limit(text: &str) -> Option<Duration> {
     let (_, number) = text.strip_suffix(" ms */")?.rsplit_once("/* time limit ")?;
-    number.parse().ok().map(Duration::from_millis)
+    unless_zero(number.parse().ok()?)
 }
 
 /// Runs a statement, and interrupts it at its limit. It still waits for the database's answer, so

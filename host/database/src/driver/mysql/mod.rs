@@ -27,6 +27,7 @@ use crate::foresight::{self, Moment};
 use crate::lexer::Cursor;
 use crate::limits::Limits;
 use crate::rules::Kind;
+use crate::time_limit::time_limit;
 use crate::value::Collector;
 use crate::{Column, Dialect, Error, Options, Remark, Rows, Statement, Value, Warnings};
 
@@ -106,6 +107,24 @@ impl Mysql {
             has_unread_warnings: false,
             is_rollback_incomplete: false,
         })
+    }
+
+    fn is_mariadb(&self) -> bool {
+        self.server.version.contains("MariaDB")
+    }
+
+    /// Has MariaDB enforce a statement's own limit. It refuses a login's `KILL` while the statement
+    /// is in a trigger of another definer.
+    fn with_time_limit(&self, statement: &Statement, kind: Kind) -> Option<Statement> {
+        let is_possible = self.is_mariadb() && matches!(kind, Kind::Read | Kind::Write);
+        let time = time_limit(&statement.text).filter(|_| is_possible)?;
+        let prefix = format!(
+            "SET STATEMENT max_statement_time = {} FOR ",
+            time.as_secs_f64()
+        );
+        let mut limited = statement.clone();
+        limited.text.insert_str(0, &prefix);
+        Some(limited)
     }
 
     /// Ends an exchange. It is complete if the server has answered it, even with an error.
@@ -326,6 +345,8 @@ impl Connection for Mysql {
         self.has_unread_warnings =
             self.has_unread_warnings && !foresight::reads_diagnostics(&statement.text);
         self.read_warnings().await?;
+        let limited = self.with_time_limit(statement, kind);
+        let statement = limited.as_ref().unwrap_or(statement);
         let mut rows = self.execute(statement, Author::Plugin, limit).await?;
         match kind {
             Kind::Read if catalog::is_read_by(statement) => {
@@ -344,6 +365,9 @@ impl Connection for Mysql {
     }
 
     fn interrupt(&self) -> Option<BoxFuture<'static, ()>> {
+        if self.is_mariadb() {
+            return None;
+        }
         let (address, token) = (self.address.clone(), self.token.clone());
         Some(Box::pin(async move {
             if let Err(error) = kill(&address, &token, "QUERY").await {
