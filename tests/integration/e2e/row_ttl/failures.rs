@@ -65,7 +65,7 @@ async fn a_trigger_that_violates_a_foreign_key_is_broken(kind: Kind) {
 #[ignore = "needs PostgreSQL"]
 async fn a_trigger_protects_with_any_code_that_it_raises_on_purpose() {
     let mut fixture = Fixture::new(Kind::Postgres).await;
-    fixture.fill(6, "true").await;
+    fixture.fill(12, "n <= 6").await;
     fixture
         .sql(
             "CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN CASE OLD.n
@@ -82,7 +82,7 @@ async fn a_trigger_protects_with_any_code_that_it_raises_on_purpose() {
     assert_eq!(fixture.expire(&json!({})).await, 0);
     assert_eq!(fixture.kept().await.protected, 6);
     fixture
-        .sql(&format!("INSERT INTO t VALUES (7, {OLD})"))
+        .sql(&format!("INSERT INTO t VALUES (13, {OLD})"))
         .await;
     assert!(fixture.fail().await.contains("22012"));
 }
