@@ -146,3 +146,16 @@ fn run_to_retry(reason: &str) -> Option<&str> {
     let (_, rest) = reason.rsplit_once("`aedile runs retry ")?;
     rest.get(..ID_DIGITS)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_reason_keeps_its_start_and_its_advice() {
+        let advice = format!("; settle it with `aedile runs retry {}`", "a".repeat(32));
+        let short = shorten(&("cause\n".repeat(100) + &advice));
+        assert!(short.starts_with("cause cause") && short.ends_with(&advice));
+        assert!(short.len() <= MAX_REASON_BYTES);
+    }
+}

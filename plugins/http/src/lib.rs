@@ -39,6 +39,8 @@ impl Plugin for HttpJob {
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let wall = host.wall_left();
         let (run, attempt) = (host.current_run()?, host.current_attempt());
+        // A run is one request, so every summary describes it whole.
+        host.run_totals();
         let call = Call {
             config,
             request: config.request(&run.id),

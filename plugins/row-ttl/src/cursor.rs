@@ -8,7 +8,6 @@ use crate::counts::{ChildRows, Kept};
 use crate::faults::Faults;
 use crate::keys;
 use crate::pace::Pace;
-use crate::pause::Pause;
 use crate::route::Route;
 use crate::scan::Counter;
 use crate::stride::Stride;
@@ -44,8 +43,6 @@ pub(crate) struct Pass {
 /// What a run is doing. The stages are in order, and it skips those that it does not need.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    /// `pause-while` has kept it from starting. It has taken no approval, and will get a new cursor.
-    Held,
     /// It counts the expired rows for its limits.
     Survey(Box<Survey>),
     #[default]
@@ -82,7 +79,7 @@ pub(crate) struct Cursor {
     pub(crate) deleted: u64,
     #[serde(default)]
     pub(crate) deleted_children: ChildRows,
-    /// The rows that the run had deleted before another configuration or index restarted it.
+    /// The rows that the run had deleted before a failure, or another configuration or index, restarted it.
     #[serde(default)]
     pub(crate) deleted_earlier: u64,
     #[serde(default)]
@@ -96,12 +93,6 @@ pub(crate) struct Cursor {
     /// Whether the run takes several ticks, and the previous one has left overdue rows.
     #[serde(default)]
     pub(crate) is_catching_up: bool,
-    #[serde(default)]
-    pub(crate) pause: Pause,
-    /// When `pause-while` was last consulted. A tick that has only waited thus changes the cursor.
-    /// Otherwise the host would delay the next, or take a requested run for finished.
-    #[serde(default)]
-    pub(crate) consulted_at: TimestampMs,
 }
 
 /// Identifies a run, its configuration and its table's indexes. Another build may compute another
@@ -135,13 +126,13 @@ impl Cursor {
             kept: Kept::default(),
             deleted: 0,
             deleted_children: ChildRows::default(),
-            deleted_earlier: replaced.map_or(0, |old| old.deleted_earlier + old.deleted),
+            deleted_earlier: replaced
+                .map_or(0, |old| old.deleted_earlier + old.deleted)
+                .max(host.run_totals().done),
             faults: Faults::default(),
             is_patient: false,
             is_exhausted: false,
             is_catching_up: false,
-            pause: Pause::None,
-            consulted_at: 0,
         })
     }
 
@@ -167,17 +158,8 @@ impl Cursor {
         self.deleted == 0 && (self.faults.first.is_some() || has_kept_rows)
     }
 
-    pub(crate) fn has_started(&self) -> bool {
-        self.stage != Stage::Held
-    }
-
     pub(crate) fn is_counting(&self) -> bool {
         matches!(self.stage, Stage::Survey(_))
-    }
-
-    /// Whether a long pause has ended the sweep, and only overdue rows remain to be counted.
-    pub(crate) fn has_given_up(&self) -> bool {
-        self.pause == Pause::TooLong && matches!(self.stage, Stage::FindOverdue(..))
     }
 
     pub(crate) fn save(&self, host: &mut impl Host) -> Result<(), Failure> {

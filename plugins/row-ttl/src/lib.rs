@@ -90,7 +90,7 @@ use aedile_turns::Turns;
 use self::budget::Budget;
 use self::clocks::Clocks;
 use self::config::Config;
-use self::cursor::{Cursor, Stage};
+use self::cursor::Cursor;
 use self::db::Db;
 use self::disposal::Disposal;
 use self::hazards::Archiver;
@@ -126,6 +126,7 @@ impl Plugin for RowTtl {
         if matches!(result, Err(Failure::Reject(_))) {
             // The run has ended, and the cursor itself may be the cause.
             Cursor::clear(host);
+            pause::forget(host);
         }
         result
     }
@@ -179,6 +180,11 @@ fn expire(
     mut config: Config,
     (turns, wall): (Turns, Duration),
 ) -> Result<Conclusion, Failure> {
+    if let Some(mut gate) = Gate::open(host, &config, run)?
+        && gate.stays_closed(host)?
+    {
+        return Ok(gate.pause(host, None));
+    }
     let table = catalog::find(host, db, &config)?;
     config.zone = local_times::zone(host, db, &table, &config)?;
     let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
@@ -221,32 +227,26 @@ fn expire(
         clocks.earlier()
     };
 
+    // A run takes its cutoff and any approval only once it can work.
+    let mut gate = Gate::open(host, &config, run)?;
+    if let Some(gate) = &mut gate
+        && gate.is_closed(host)?
+    {
+        return Ok(gate.pause(host, Some((&walker_at(now)?, now))));
+    }
+    pause::forget(host);
+
     // A run that is approved while it counts starts again, with the approved cutoff.
     let is_answered = approval::pending(host, &config.selection).is_some();
     let stored = stored.filter(|cursor| !(is_answered && cursor.is_counting()));
-    let mut gate = Gate::open(host, &config, run)?;
-    let has_started = stored.as_ref().is_some_and(Cursor::has_started);
-    let is_held = match &mut gate {
-        Some(gate) if !has_started => gate.answer(host)? != Some(false),
-        _ => false,
-    };
-    // A run that was held starts afresh, with the present cutoff and approval.
-    let stored = stored.filter(|_| has_started || is_held);
     let began = stored.as_ref().map_or(now, |cursor| cursor.began);
-    let budget = if is_held || stored.as_ref().is_some_and(Cursor::has_given_up) {
-        None
-    } else {
-        open_budget(host, run, setup, stored.as_ref(), began)?
-    };
+    let budget = open_budget(host, run, setup, stored.as_ref(), began)?;
     let began = budget.as_ref().map_or(began, Budget::began);
     let walker = walker_at(began.min(now))?;
-    let mut cursor = match stored {
+    let cursor = match stored {
         Some(cursor) => cursor,
         None => Cursor::start(host, run, owner, began, &walker)?,
     };
-    if is_held {
-        cursor.stage = Stage::Held;
-    }
     let sweep = Sweep {
         walker,
         cursor,

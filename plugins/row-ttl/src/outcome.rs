@@ -8,7 +8,6 @@ use jiff::Timestamp;
 use crate::catalog::Name;
 use crate::counts::{ChildRows, Count, Kept, SLOW_REMEDY};
 use crate::limit::{Approval, Limit};
-use crate::pause::{self, Pause};
 use crate::words;
 
 /// What a run has found, and the limit that this exceeds.
@@ -38,8 +37,6 @@ pub(crate) enum End {
     NoReadableTime,
     /// The job has long deleted nothing, and the rows that it must keep are most of this many.
     Stalled(u64),
-    /// `pause-while` has been null for too long.
-    NoAnswer,
     /// This many rows remain that have been expired for longer than `max-overdue`.
     Overdue(u64, Duration),
 }
@@ -61,7 +58,8 @@ pub(crate) struct Progress<'a> {
     pub(crate) kept: Kept,
     pub(crate) first_fault: Option<&'a str>,
     pub(crate) is_catching_up: bool,
-    pub(crate) pause: Pause,
+    /// Whether a crash or an interruption may have left some of its rows uncounted.
+    pub(crate) is_count_partial: bool,
     /// Further clauses for its summary.
     pub(crate) warnings: Vec<&'static str>,
     /// What would release protected rows.
@@ -71,24 +69,18 @@ pub(crate) struct Progress<'a> {
 impl Progress<'_> {
     /// The report of a tick that has deleted `done` rows, and leaves work to the next.
     ///
-    /// The host takes a tick with any item done for a recovery. So a job that was behind reports a
-    /// failed item instead, and its rows only once the run has succeeded.
+    /// The host takes a tick with any item done for a recovery. So a job that was behind reports its
+    /// rows only once the run has succeeded.
     pub(crate) fn unfinished(&self, done: u64) -> Report {
-        let (done, failed) = if self.is_catching_up {
-            (0, 1)
+        let (done, state) = if self.is_catching_up {
+            (0, "still catching up with overdue rows")
         } else {
-            (done, 0)
-        };
-        let state = match (self.pause.reason(), self.is_catching_up) {
-            (Some(reason), true) => format!("; waiting while {reason}, with overdue rows"),
-            (Some(reason), false) => format!("; waiting while {reason}"),
-            (None, true) => "; still catching up with overdue rows".to_owned(),
-            (None, false) => "; continuing".to_owned(),
+            (done, "continuing")
         };
         Report {
-            summary: self.deletion() + &state,
+            summary: format!("{}; {state}", self.work()),
             done,
-            failed,
+            failed: 0,
             more: true,
         }
     }
@@ -101,31 +93,22 @@ impl Progress<'_> {
             (End::OverLimit(excess), _) => self.refusal(excess),
             (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
             (End::Stalled(size), _) => self.stall(size),
-            (End::NoAnswer, _) => format!(
-                "`pause-while` has stayed null, so the run has stopped; {}; {}",
-                pause::NULL_REMEDY,
-                self.deletion()
-            ),
             (_, Some(error)) if self.deleted == 0 => {
                 format!(
                     "no row of {table} was deleted, because each delete that was tried failed: {error}"
                 )
             }
-            (End::Overdue(rows, age), _) => format!(
-                "{} of {table} expired more than {} ago, which exceeds `max-overdue`; {}",
-                Count::exactly(rows),
-                words::duration(age),
-                self.summary(),
-            ),
+            (End::Overdue(rows, age), _) => {
+                format!("{}; {}", overdue(rows, table, age), self.summary())
+            }
             (End::Complete, _) if self.is_catching_up => {
                 return Ok(Report {
                     summary: self.summary() + "; no row is overdue any more",
-                    // Without any, the failed items of its earlier ticks would fail the run.
-                    done: self.deleted.max(1),
+                    done: self.deleted,
                     ..Report::idle()
                 });
             }
-            (End::Complete, _) if self.deleted == 0 && self.remarks().is_empty() => {
+            (End::Complete, _) if self.has_nothing_to_say() => {
                 return Ok(Report::idle());
             }
             (End::Complete, _) => {
@@ -185,10 +168,11 @@ impl Progress<'_> {
     }
 
     fn deletion(&self) -> String {
-        let (rows, cutoff) = (
-            Count::exactly(self.deleted),
-            words::cutoff(self.ttl, self.cutoff),
-        );
+        let rows = Count {
+            rows: self.deleted,
+            is_partial: self.is_count_partial,
+        };
+        let cutoff = words::cutoff(self.ttl, self.cutoff);
         let own = format!("deleted {rows} from {}; {cutoff}", self.table);
         let archive = self
             .archive
@@ -204,21 +188,37 @@ impl Progress<'_> {
 
     fn restart(&self) -> Option<String> {
         let rows = Count::exactly(self.deleted_earlier);
-        (rows.rows > 0).then(|| {
-            format!("the run had also deleted {rows} before its configuration or indexes changed")
-        })
+        (rows.rows > 0).then(|| format!("the run had also deleted {rows} before it started again"))
+    }
+
+    /// All that the run has deleted.
+    fn work(&self) -> String {
+        let restart = self.restart().map(|clause| format!("; {clause}"));
+        self.deletion() + &restart.unwrap_or_default()
+    }
+
+    fn has_nothing_to_say(&self) -> bool {
+        let has_deleted = self.deleted > 0 || self.deleted_earlier > 0 || self.is_count_partial;
+        !has_deleted && self.remarks().is_empty()
     }
 
     fn remarks(&self) -> Vec<String> {
         let warnings = self.warnings.iter().map(ToString::to_string);
-        let warnings = self.restart().into_iter().chain(warnings);
         let fault = (self.first_fault).map(|error| format!("the first error was: {error}"));
         warnings.chain(self.kept.clauses()).chain(fault).collect()
     }
 
     fn summary(&self) -> String {
-        [vec![self.deletion()], self.remarks()].concat().join("; ")
+        [vec![self.work()], self.remarks()].concat().join("; ")
     }
+}
+
+pub(crate) fn overdue(rows: u64, table: &Name, age: Duration) -> String {
+    format!(
+        "{} of {table} expired more than {} ago, which exceeds `max-overdue`",
+        Count::exactly(rows),
+        words::duration(age),
+    )
 }
 
 pub(crate) fn no_readable_time(table: &Name, column: &str, unreadable: Count) -> String {
@@ -245,7 +245,6 @@ mod tests {
             (End::Complete, 0, Some("broken"), false),
             (End::NoReadableTime, 0, None, false),
             (End::Stalled(9), 0, None, false),
-            (End::NoAnswer, 1, None, false),
             (overdue, 1, None, false),
         ] {
             let progress = Progress {
@@ -264,7 +263,7 @@ mod tests {
                 },
                 first_fault,
                 is_catching_up: false,
-                pause: Pause::None,
+                is_count_partial: false,
                 warnings: Vec::new(),
                 advice: Vec::new(),
             };

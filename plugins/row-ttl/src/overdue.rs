@@ -1,10 +1,23 @@
-//! Remembers that the last run was behind, so that the next does not look like a recovery.
+//! `max-overdue`: finds such rows, and remembers that the last run was behind, so that the next does
+//! not look like a recovery.
 
-use aedile_plugin::{Failure, Host};
+use aedile_plugin::{Failure, Host, TimestampMs};
 
+use crate::config::Config;
 use crate::keys;
+use crate::walk::Walker;
 
 const KEY: &str = "overdue";
+
+/// A walker for which a row has expired if it is overdue, even if it is protected.
+pub(crate) fn walker<'a>(
+    walker: &Walker<'a>,
+    config: &Config,
+    now: TimestampMs,
+) -> Result<Walker<'a>, Failure> {
+    let age = config.ttl + config.max_overdue.unwrap_or_default();
+    Walker::new(walker.db, walker.statements.target, now, age)
+}
 
 /// Whether the latest run with this configuration has left overdue rows.
 pub(crate) fn was_behind(host: &impl Host, config: u64) -> bool {

@@ -1,78 +1,71 @@
-//! `pause-while`: asks the query, and decides how long a run waits for it.
+//! `pause-while`: asks the query, and pauses the run while it is not false.
 
 use std::time::Duration;
 
 use aedile_plugin::sql::{Dialect, Error, ErrorKind, Row, Value};
-use aedile_plugin::{Host, TimestampMs};
+use aedile_plugin::{Failure, Host, Report, TimestampMs, fingerprint};
 use aedile_turns::Stopwatch;
 use serde::{Deserialize, Serialize};
 
-use crate::DRY_RUN;
 use crate::config::Config;
 use crate::db::{Db, blame};
+use crate::deadline::Deadline;
+use crate::tally::{Accuracy, Tally};
+use crate::walk::Walker;
+use crate::{keys, outcome, overdue};
+
+const KEY: &str = "pause";
 
 /// How long an answer holds.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
-/// After a pause this long, a run leaves the rest to the next.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long the answer may stay null, and how long a pause lasts before overdue rows are counted.
 const PATIENCE: Duration = Duration::from_mins(5);
+/// The longest time between two such counts.
+const MAX_COUNT_INTERVAL: Duration = Duration::from_hours(1);
+/// How long one tick counts.
+const COUNTING_TIME: Duration = Duration::from_secs(10);
 
-pub(crate) const NULL_REMEDY: &str =
+const NULL_REMEDY: &str =
     "fix what it watches, or say what a null means with coalesce(…, true) or coalesce(…, false)";
 
-/// How far a run is held back.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Pause {
-    #[default]
-    None,
-    /// The query has not been false since then.
-    Waiting {
-        since: TimestampMs,
-        /// It has been null each time since then.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        null_since: Option<TimestampMs>,
-    },
-    TooLong,
-    NullTooLong,
+/// What a paused run remembers. It changes seldom, so that a long pause writes next to nothing.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Pause {
+    /// Identifies the run and its configuration.
+    owner: u64,
+    /// The answer has been null each time since then.
+    null_since: Option<TimestampMs>,
+    /// When to count the overdue rows.
+    count_at: TimestampMs,
+    /// The count in progress, of the rows that were overdue at this time.
+    count: Option<(TimestampMs, Tally)>,
+}
+
+fn later(time: TimestampMs, span: Duration) -> TimestampMs {
+    time.saturating_add(span.as_millis().try_into().unwrap_or(TimestampMs::MAX))
 }
 
 impl Pause {
-    /// The state after another answer. A null is no sign that it is safe to work.
-    pub(crate) fn after(self, answer: Option<bool>, now: TimestampMs, patience: Duration) -> Self {
-        let (since, null_since) = match self {
-            Self::Waiting { since, null_since } => (since, null_since.unwrap_or(now)),
-            Self::None | Self::TooLong | Self::NullTooLong => (now, now),
-        };
-        let (since, null_since) = (since.min(now), null_since.min(now));
-        let has_lasted = |since| Duration::from_millis(now.abs_diff(since)) >= patience;
-        match answer {
-            Some(false) => Self::None,
-            Some(true) if has_lasted(since) => Self::TooLong,
-            None if has_lasted(null_since) => Self::NullTooLong,
-            _ => Self::Waiting {
-                since,
-                null_since: answer.is_none().then_some(null_since),
-            },
+    fn new(owner: u64, now: TimestampMs) -> Self {
+        Self {
+            owner,
+            null_since: None,
+            count_at: later(now, PATIENCE),
+            count: None,
         }
     }
 
-    pub(crate) fn is_waiting(self) -> bool {
-        matches!(self, Self::Waiting { .. })
-    }
-
-    /// Whether it has ended the run's work.
-    pub(crate) fn is_final(self) -> bool {
-        matches!(self, Self::TooLong | Self::NullTooLong)
-    }
-
-    /// Why the run is waiting, if it is.
-    pub(crate) fn reason(self) -> Option<&'static str> {
-        match self {
-            Self::Waiting {
-                null_since: None, ..
-            } => Some("`pause-while` is true"),
-            Self::Waiting { .. } => Some("`pause-while` is null"),
-            Self::None | Self::TooLong | Self::NullTooLong => None,
+    /// The state after another answer. A clock that goes back postpones nothing for long.
+    fn after(self, is_null: bool, now: TimestampMs) -> Self {
+        Self {
+            null_since: is_null.then(|| self.null_since.map_or(now, |since| since.min(now))),
+            count_at: self.count_at.min(later(now, MAX_COUNT_INTERVAL)),
+            ..self
         }
+    }
+
+    fn is_null_too_long(&self, now: TimestampMs) -> bool {
+        (self.null_since).is_some_and(|since| later(since, PATIENCE) <= now)
     }
 }
 
@@ -81,7 +74,10 @@ impl Pause {
 pub(crate) struct Gate<'a> {
     db: Db<'a>,
     query: &'a str,
-    pub(crate) patience: Duration,
+    config: &'a Config,
+    owner: u64,
+    /// The pause in which the run's last tick has ended.
+    stored: Option<Pause>,
     /// This tick's latest answer, and the time since.
     latest: Option<(Option<bool>, Stopwatch)>,
 }
@@ -96,28 +92,108 @@ impl<'a> Gate<'a> {
             return Ok(None);
         };
         let name = config.pause_database.as_ref().unwrap_or(&config.database);
+        let owner = fingerprint((run, config.fingerprint));
+        let stored = host.get_json::<Pause>(KEY).ok().flatten();
         Ok(Some(Self {
             db: Db::open(host, name).map_err(|error| blame("pause-database", error))?,
             query,
-            patience: if run == DRY_RUN {
-                Duration::ZERO
-            } else {
-                PATIENCE
-            },
+            config,
+            owner,
+            stored: stored.filter(|pause| pause.owner == owner),
             latest: None,
         }))
     }
 
-    /// What the query says, or said a moment ago.
-    pub(crate) fn answer(&mut self, host: &impl Host) -> Result<Option<bool>, Error> {
-        if let Some((answer, since)) = self.latest
-            && since.elapsed(host) < INTERVAL
-        {
-            return Ok(answer);
+    /// Whether the run must wait. A null is no sign that it is safe to work.
+    pub(crate) fn is_closed(&mut self, host: &impl Host) -> Result<bool, Error> {
+        let answer = match self.latest {
+            Some((answer, since)) if since.elapsed(host) < INTERVAL => answer,
+            _ => {
+                let answer = self.ask(host)?;
+                self.latest = Some((answer, Stopwatch::start(host)));
+                answer
+            }
+        };
+        if answer == Some(false) {
+            self.stored = None;
         }
-        let answer = self.ask(host)?;
-        self.latest = Some((answer, Stopwatch::start(host)));
-        Ok(answer)
+        Ok(answer != Some(false))
+    }
+
+    /// Whether a pause goes on, and its tick needs nothing but the query.
+    pub(crate) fn stays_closed(&mut self, host: &impl Host) -> Result<bool, Error> {
+        let is_routine = |pause: &Pause| !self.must_count(pause, host.now());
+        Ok(self.stored.as_ref().is_some_and(is_routine) && self.is_closed(host)?)
+    }
+
+    fn must_count(&self, pause: &Pause, now: TimestampMs) -> bool {
+        self.config.max_overdue.is_some() && pause.count_at <= now
+    }
+
+    /// Pauses the run, unless it must fail. With a `walker` for the table and its time, that includes
+    /// `max-overdue`.
+    pub(crate) fn pause(
+        &self,
+        host: &mut impl Host,
+        table: Option<(&Walker<'_>, TimestampMs)>,
+    ) -> Result<Report, Failure> {
+        let (now, is_null) = (host.now(), matches!(self.latest, Some((None, _))));
+        let earlier = (self.stored.clone()).unwrap_or_else(|| Pause::new(self.owner, now));
+        let mut pause = earlier.after(is_null, now);
+        if pause.is_null_too_long(now) {
+            return Err(Failure::Reject(format!(
+                "`pause-while` has stayed null, so the run has stopped; {NULL_REMEDY}"
+            )));
+        }
+        if let Some((walker, time)) = table.filter(|_| self.must_count(&pause, now)) {
+            self.count_overdue(host, &mut pause, walker, time)?;
+        }
+        if self.stored.as_ref() != Some(&pause) {
+            host.set_json(KEY, &pause)?;
+        }
+        host.pause(if is_null {
+            "`pause-while` is null"
+        } else {
+            "`pause-while` is true"
+        });
+        Ok(Report::idle())
+    }
+
+    /// Continues the count, and fails if that finds overdue rows.
+    fn count_overdue(
+        &self,
+        host: &mut impl Host,
+        pause: &mut Pause,
+        walker: &Walker<'_>,
+        time: TimestampMs,
+    ) -> Result<(), Failure> {
+        let age = self.config.max_overdue.unwrap_or_default();
+        let at = pause.count.as_ref().map_or(time, |(at, _)| *at);
+        let walker = overdue::walker(walker, self.config, at)?;
+        let mut tally = match pause.count.take() {
+            Some((_, tally)) => tally,
+            None => Tally::new(host, &walker)?,
+        };
+        let deadline = Deadline::after(host, COUNTING_TIME);
+        loop {
+            tally.step(host, &walker, Accuracy::Exact)?;
+            if !tally.expired().is_partial {
+                break;
+            }
+            if deadline.has_passed(host) {
+                pause.count = Some((at, tally));
+                return Ok(());
+            }
+        }
+        if let rows @ 1.. = tally.expired().rows {
+            overdue::remember(host, self.config.fingerprint)?;
+            let excess = outcome::overdue(rows, &walker.statements.target.name, age);
+            return Err(Failure::Reject(format!(
+                "{excess}; `pause-while` holds the run back"
+            )));
+        }
+        pause.count_at = later(host.now(), age.clamp(PATIENCE, MAX_COUNT_INTERVAL));
+        Ok(())
     }
 
     /// What a preview says.
@@ -146,6 +222,11 @@ impl<'a> Gate<'a> {
     }
 }
 
+/// Ends any pause. Its record can contain a row's key.
+pub(crate) fn forget(host: &mut impl Host) {
+    keys::discard_if_present(host, KEY);
+}
+
 /// A result of another shape is an error, because it may mean that the query watches nothing.
 fn answer(dialect: Dialect, rows: &[&[Value]]) -> Result<Option<bool>, String> {
     let found = match rows {
@@ -168,35 +249,24 @@ mod tests {
     const MINUTE: TimestampMs = 60_000;
 
     fn after(answers: &[(bool, TimestampMs)]) -> Pause {
-        let next = |pause: Pause, &(is_true, minute): &(bool, TimestampMs)| {
-            pause.after(Some(is_true), minute * MINUTE, PATIENCE)
+        let next = |pause: Pause, &(is_null, minute): &(bool, TimestampMs)| {
+            pause.after(is_null, minute * MINUTE)
         };
-        answers.iter().fold(Pause::None, next)
+        answers.iter().fold(Pause::new(0, 999 * MINUTE), next)
     }
 
     #[test]
-    fn only_five_minutes_without_a_break_are_too_long() {
-        assert!(after(&[(true, 1), (true, 5)]).is_waiting());
-        assert_eq!(after(&[(true, 1), (true, 5), (true, 6)]), Pause::TooLong);
-        assert_eq!(after(&[(true, 1), (false, 9)]), Pause::None);
-        assert!(after(&[(true, 1), (false, 2), (true, 3), (true, 7)]).is_waiting());
+    fn a_null_fails_only_if_it_lasts_five_minutes() {
+        let pause = after(&[(true, 0), (true, 3), (false, 4), (true, 5), (true, 9)]);
+        assert!(!pause.is_null_too_long(9 * MINUTE) && pause.is_null_too_long(10 * MINUTE));
+        assert!(!after(&[(true, 0), (false, 1)]).is_null_too_long(99 * MINUTE));
     }
 
     #[test]
-    fn a_null_waits_and_fails_only_if_it_lasts_five_minutes() {
-        let (mut pause, yes) = (Pause::None, Some(true));
-        for (answer, minute) in [(None, 0), (None, 3), (yes, 4), (None, 5), (None, 9)] {
-            pause = pause.after(answer, minute * MINUTE, PATIENCE);
-            assert!(pause.is_waiting(), "{minute}");
-        }
-        let next = |answer| pause.after(answer, 10 * MINUTE, PATIENCE);
-        let ends = [None, yes, Some(false)].map(next);
-        assert_eq!(ends, [Pause::NullTooLong, Pause::TooLong, Pause::None]);
-    }
-
-    #[test]
-    fn a_clock_that_goes_back_does_not_prolong_the_wait() {
-        assert_eq!(after(&[(true, 999), (true, 1), (true, 6)]), Pause::TooLong);
+    fn a_clock_that_goes_back_postpones_nothing_for_long() {
+        let pause = after(&[(true, 999), (true, 1)]);
+        assert!(pause.is_null_too_long(6 * MINUTE));
+        assert_eq!(pause.count_at, 61 * MINUTE);
     }
 
     #[test]

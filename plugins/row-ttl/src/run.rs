@@ -13,26 +13,22 @@ use crate::deadline::Deadline;
 use crate::disposal::Disposal;
 use crate::limit::Base;
 use crate::outcome::{End, Excess, Progress};
-use crate::pause::{self, Gate, Pause};
+use crate::pause::Gate;
 use crate::row_security::SEES_NO_ROW;
 use crate::scan::Counter;
 use crate::selection::Standing;
 use crate::survey::{Finding, Survey};
 use crate::sweep::Sweep;
 use crate::tally::{Accuracy, Tally};
-use crate::wait::wait;
 use crate::walk::Walker;
 use crate::{advice, overdue, stall, words};
 
 /// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
 const DELETING_TIME: Duration = Duration::from_secs(2);
-/// How long it works otherwise. A tick that continues a run counts as a success, so a job whose runs
-/// all fail would seem to recover in each that needs several ticks.
+/// How long it works otherwise. A tick that continues a run ends a revision's probation, so one whose
+/// runs all fail should find that out in its first.
 const CHECKING_TIME: Duration = Duration::from_secs(20);
-/// How long it waits for `pause-while`. It has a connection meanwhile, for which other jobs may queue.
-const WAITING_TIME: Duration = Duration::from_secs(10);
 
-const PAUSED: &str = "stopped because `pause-while` stayed true, and left the rest to the next run";
 const EXHAUSTED: &str = "stopped at `max-delete`, and left the other expired rows to the next run";
 
 /// What a tick makes of its run, once nothing has kept it from its work.
@@ -43,6 +39,8 @@ pub(crate) struct Run<'a> {
     config: &'a Config,
     now: TimestampMs,
     gate: Option<Gate<'a>>,
+    /// Whether `pause-while` has ended this tick.
+    is_paused: bool,
     sweep: Sweep<'a>,
 }
 
@@ -68,6 +66,7 @@ impl<'a> Run<'a> {
             config: sweep.setup.config,
             now,
             gate,
+            is_paused: false,
             sweep,
         })
     }
@@ -112,23 +111,29 @@ impl<'a> Run<'a> {
         }
         self.sweep.cursor.is_catching_up = overdue::was_behind(host, self.config.fingerprint);
         self.sweep.cursor.save(host)?;
+        if let Some(gate) = self.gate.as_ref().filter(|_| self.is_paused) {
+            gate.pause(host, None)?;
+        }
         Ok(Ok(self.progress(host).unfinished(done)))
     }
 
-    /// Works until the run ends or the tick's time is up.
+    /// Works until the run ends or must pause, or the tick's time is up.
     fn work(&mut self, host: &mut impl Host, checking: Deadline) -> Result<Option<End>, Failure> {
         let deleting = Deadline::after(host, DELETING_TIME);
         // A slow row needs almost a whole tick.
         let starting = Deadline::after(host, DELETING_TIME.min(self.sweep.wall / 10));
-        let waiting = Deadline::after(host, WAITING_TIME);
         loop {
+            if let Some(gate) = &mut self.gate
+                && gate.is_closed(host)?
+            {
+                self.is_paused = true;
+                return Ok(None);
+            }
             if let Some(end) = self.step(host)? {
                 return Ok(Some(end));
             }
             let cursor = &self.sweep.cursor;
             let deadline = match cursor.stage {
-                _ if cursor.pause.is_waiting() => waiting,
-                Stage::Held => return Ok(None),
                 Stage::Sweep if cursor.is_patient => starting,
                 Stage::Sweep if !cursor.is_failing_so_far() => deleting,
                 _ => checking,
@@ -139,38 +144,10 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn step(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
-        let Sweep {
-            walker,
-            cursor,
-            turns,
-            ..
-        } = &mut self.sweep;
-        let can_pause = matches!(cursor.stage, Stage::Held | Stage::Survey(_) | Stage::Sweep);
-        let Some(gate) = self.gate.as_mut().filter(|_| can_pause) else {
-            return self.advance(host);
-        };
-        let (was_waiting, answer) = (cursor.pause.is_waiting(), gate.answer(host)?);
-        cursor.consulted_at = turns.now(host);
-        cursor.pause = (cursor.pause).after(answer, cursor.consulted_at, gate.patience);
-        match cursor.pause {
-            // The tick may be too old to start a batch.
-            Pause::None if was_waiting => Ok(None),
-            Pause::None => self.advance(host),
-            Pause::Waiting { .. } => {
-                wait(host, walker.db, pause::INTERVAL)?;
-                Ok(None)
-            }
-            Pause::TooLong => self.check_overdue(host),
-            Pause::NullTooLong => Ok(Some(End::NoAnswer)),
-        }
-    }
-
     /// Does a step of the present stage.
-    fn advance(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
+    fn step(&mut self, host: &mut impl Host) -> Result<Option<End>, Failure> {
         let Sweep { walker, cursor, .. } = &mut self.sweep;
         match &mut cursor.stage {
-            Stage::Held => Ok(None),
             Stage::Survey(_) => self.survey(host),
             Stage::Sweep => {
                 self.sweep.step(host)?;
@@ -201,7 +178,7 @@ impl<'a> Run<'a> {
             }
             Stage::FindOverdue(at, tally) => {
                 let age = self.config.max_overdue.unwrap_or_default();
-                let walker = overdue_walker(walker, self.config, *at)?;
+                let walker = overdue::walker(walker, self.config, *at)?;
                 tally.step(host, &walker, Accuracy::Exact)?;
                 let overdue = tally.expired();
                 if overdue.is_partial {
@@ -298,7 +275,7 @@ impl<'a> Run<'a> {
         if self.config.max_overdue.is_none() {
             return Ok(Some(End::Complete));
         }
-        let walker = overdue_walker(&self.sweep.walker, self.config, self.now)?;
+        let walker = overdue::walker(&self.sweep.walker, self.config, self.now)?;
         self.sweep.cursor.stage = Stage::FindOverdue(self.now, Tally::new(host, &walker)?);
         Ok(None)
     }
@@ -309,18 +286,12 @@ impl<'a> Run<'a> {
         if cursor.is_exhausted {
             warnings.push(EXHAUSTED);
         }
-        if cursor.pause == Pause::TooLong {
-            warnings.push(PAUSED);
-        }
         if cursor.deleted == 0 && self.sweep.setup.security.hides_all_rows(host)? {
             warnings.push(SEES_NO_ROW);
         }
         warnings.iter().for_each(|warning| host.warn(warning));
         if !matches!(end, End::OverLimit(_)) {
-            // Otherwise the gauges keep the figures of a run that has passed the table.
-            if !cursor.pause.is_final() {
-                cursor.kept.publish(host, &walker.statements.target.name);
-            }
+            cursor.kept.publish(host, &walker.statements.target.name);
             if let Some(budget) = &mut self.sweep.budget {
                 budget.close(host)?;
             }
@@ -328,7 +299,7 @@ impl<'a> Run<'a> {
         match end {
             End::Overdue(..) => overdue::remember(host, self.config.fingerprint)?,
             End::Complete => overdue::forget(host),
-            End::OverLimit(_) | End::NoReadableTime | End::Stalled(_) | End::NoAnswer => {}
+            End::OverLimit(_) | End::NoReadableTime | End::Stalled(_) => {}
         }
         let progress = Progress {
             warnings,
@@ -371,19 +342,9 @@ impl<'a> Run<'a> {
             kept: cursor.kept,
             first_fault: cursor.faults.first.as_deref(),
             is_catching_up: cursor.is_catching_up,
-            pause: cursor.pause,
+            is_count_partial: host.run_totals().at_least,
             warnings: Vec::new(),
             advice: Vec::new(),
         }
     }
-}
-
-/// A walker for which a row has expired if it is overdue, even if it is protected.
-fn overdue_walker<'a>(
-    walker: &Walker<'a>,
-    config: &Config,
-    now: TimestampMs,
-) -> Result<Walker<'a>, Failure> {
-    let age = config.ttl + config.max_overdue.unwrap_or_default();
-    Walker::new(walker.db, walker.statements.target, now, age)
 }

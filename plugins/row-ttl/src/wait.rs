@@ -1,4 +1,4 @@
-//! Waits in the database, because a core module cannot sleep. It holds no lock meanwhile.
+//! Rests between batches in the database, because a core module cannot sleep. It holds no lock meanwhile.
 
 use std::time::Duration;
 

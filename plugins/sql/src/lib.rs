@@ -19,7 +19,7 @@ mod step;
 mod tests;
 
 use aedile_marks::Marker;
-use aedile_plugin::{Failure, Host, Plugin, Report, sql};
+use aedile_plugin::{Failure, Host, Plugin, Report, RunTotals, sql};
 
 pub use crate::config::Config;
 use crate::config::{Mode, Statement};
@@ -54,6 +54,7 @@ impl Plugin for SqlJob {
             report.summary = format!("would run {}", statements(config));
         } else if !report.more {
             run.succeed(host);
+            report.summary += &earlier_attempts(config, host.run_totals());
         }
         Ok(report)
     }
@@ -187,6 +188,17 @@ fn completed(config: &Config, changed: u64) -> Report {
         done: config.statements().len() as u64,
         failed: 0,
         more: false,
+    }
+}
+
+/// What a summary lacks in `autocommit`, where an attempt that fails keeps its changes.
+fn earlier_attempts(config: &Config, totals: RunTotals) -> String {
+    let accuracy = Count::of(config).given(totals);
+    match accuracy.describe(totals.changed_rows) {
+        _ if config.mode != Mode::Autocommit => String::new(),
+        Some(rows) if totals.changed_rows > 0 => format!("; earlier attempts changed {rows}"),
+        _ if totals.at_least => "; an earlier attempt may have changed more".to_owned(),
+        _ => String::new(),
     }
 }
 

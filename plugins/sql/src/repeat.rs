@@ -109,13 +109,11 @@ pub(crate) fn until_unchanged(
     };
 
     let all_batches = totals.done.max(earlier.batches).saturating_add(batches);
-    let accuracy = if totals.at_least {
-        Count::LowerBound
-    } else {
-        Count::of(config)
-    };
-    let summary = match accuracy.describe(rows) {
-        Some(rows) => format!("changed {rows} in {}", count(all_batches, "batch", "batches")),
+    let summary = match Count::of(config).given(totals).describe(rows) {
+        Some(rows) => format!(
+            "changed {rows} in {}",
+            count(all_batches, "batch", "batches")
+        ),
         None if totals.at_least => {
             "found no row to change; an interrupted attempt may have changed some".to_owned()
         }
@@ -134,7 +132,14 @@ pub(crate) fn until_unchanged(
         End::Failed(error) => return Err(error.into()),
         End::Limit => {
             // Without `attempts`, this run is tried again, and must not fail at once.
-            host.set_json(PROGRESS_KEY, &Progress { run, batches: 0, rows })?;
+            host.set_json(
+                PROGRESS_KEY,
+                &Progress {
+                    run,
+                    batches: 0,
+                    rows,
+                },
+            )?;
             return Err(Failure::Reject(format!(
                 "the statements still change rows after {} batches; make sure that they skip the \
                  rows that are done, or raise `max-batches`",

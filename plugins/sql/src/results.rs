@@ -1,5 +1,6 @@
 //! Decides what the statements' results prove.
 
+use aedile_plugin::RunTotals;
 use aedile_plugin::sql::{Error, ErrorKind, Rows};
 
 use crate::config::Config;
@@ -25,6 +26,15 @@ impl Count {
             _ => Self::LowerBound,
         });
         counts.max().unwrap_or(Self::Irrelevant)
+    }
+
+    /// The same for a whole run, part of whose count may be lost.
+    pub(crate) fn given(self, totals: RunTotals) -> Self {
+        if totals.at_least {
+            Self::LowerBound
+        } else {
+            self
+        }
     }
 
     /// The changed rows in words, unless nothing is known about them.

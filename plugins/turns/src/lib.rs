@@ -56,7 +56,7 @@ impl Turns {
     }
 
     /// The present time.
-    pub fn now(self, host: &impl Job) -> TimestampMs {
+    fn now(self, host: &impl Job) -> TimestampMs {
         let elapsed = milliseconds(self.stopwatch.elapsed(host));
         self.began.saturating_add(elapsed)
     }

@@ -244,6 +244,12 @@ extern int32_t __wasm_import_aedile_maintenance_run_current_trigger(void);
 __attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("attempt")))
 extern void __wasm_import_aedile_maintenance_run_attempt(uint8_t *);
 
+__attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("totals")))
+extern void __wasm_import_aedile_maintenance_run_totals(uint8_t *);
+
+__attribute__((__import_module__("aedile:maintenance/run@0.1.0"), __import_name__("pause")))
+extern void __wasm_import_aedile_maintenance_run_pause(uint8_t *, size_t);
+
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 
 __attribute__((__import_module__("aedile:maintenance/records@0.1.0"), __import_name__("read")))
@@ -3811,6 +3817,23 @@ void aedile_maintenance_run_attempt(aedile_maintenance_run_attempt_info_t *ret) 
     (bool) (int32_t) *((uint8_t*) (ptr + (1+5*sizeof(void*)))),
     (bool) (int32_t) *((uint8_t*) (ptr + (2+5*sizeof(void*)))),
   };
+}
+
+void aedile_maintenance_run_totals(aedile_maintenance_run_run_totals_t *ret) {
+  __attribute__((__aligned__(8)))
+  uint8_t ret_area[32];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_aedile_maintenance_run_totals(ptr);
+  *ret = (aedile_maintenance_run_run_totals_t) {
+    (uint64_t) (uint64_t) (*((int64_t*) (ptr + 0))),
+    (uint64_t) (uint64_t) (*((int64_t*) (ptr + 8))),
+    (uint64_t) (uint64_t) (*((int64_t*) (ptr + 16))),
+    (bool) (int32_t) *((uint8_t*) (ptr + 24)),
+  };
+}
+
+void aedile_maintenance_run_pause(plugin_string_t *reason) {
+  __wasm_import_aedile_maintenance_run_pause((uint8_t *) (*reason).ptr, (*reason).len);
 }
 
 bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err) {

@@ -1201,6 +1201,18 @@ typedef struct aedile_maintenance_run_attempt_info_t {
   bool   is_stopping;
 } aedile_maintenance_run_attempt_info_t;
 
+// What the earlier ticks of a run have done, in all of its attempts.
+typedef struct aedile_maintenance_run_run_totals_t {
+  // The items that they reported as done.
+  uint64_t   done;
+  // The items that they reported as failed.
+  uint64_t   failed;
+  // The rows that their committed SQL has changed.
+  uint64_t   changed_rows;
+  // Whether a crash, an interruption or a failure may have left some work uncounted.
+  bool   at_least;
+} aedile_maintenance_run_run_totals_t;
+
 typedef struct {
   bool is_err;
   union {
@@ -2012,6 +2024,17 @@ extern aedile_maintenance_run_trigger_t aedile_maintenance_run_current_trigger(v
 // 
 // Since Aedile 0.2.0.
 extern void aedile_maintenance_run_attempt(aedile_maintenance_run_attempt_info_t *ret);
+// The run's totals before this tick; zero in a dry run. A tick that calls this must describe
+// the whole run in its summary, because the host then adds no totals to it. Needs no grant.
+// 
+// Since Aedile 0.2.0.
+extern void aedile_maintenance_run_totals(aedile_maintenance_run_run_totals_t *ret);
+// Says that the run must wait, and why. Return a report next. Unless the tick fails, it is then
+// neither a success nor a failure: the host closes its connections, and continues the run with
+// another tick after 1 to 15 s, whatever `more` says. Needs no grant.
+// 
+// Since Aedile 0.2.0.
+extern void aedile_maintenance_run_pause(plugin_string_t *reason);
 
 // Imported Functions from `aedile:maintenance/records@0.1.0`
 // Read up to `limit` records, from `offset` or from the stream's start if that is later. A

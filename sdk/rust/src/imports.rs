@@ -11,8 +11,8 @@ use crate::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, LogIndex,
     Mark, NewRecord, Node, NodeId, NodeStatus, Object, ObjectId, Put, ReadableStream,
-    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTotals, RunTrigger, Stored,
-    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject,
+    ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTotals, RunTrigger,
+    Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamId, StreamObject,
     StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version, VersionPage, sql,
 };
 

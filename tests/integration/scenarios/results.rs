@@ -241,5 +241,9 @@ fn neither_a_deploy_nor_a_pass_fails_for_a_pause() {
     assert_eq!(state_after(&mut cluster, 300), "new");
     cluster.terminate(&node);
     cluster.aedile(0, "run --until-idle --only job");
+    let id = request(&mut cluster);
+    cluster.aedile(0, "run --until-idle");
+    let shown = cluster.json(0, &format!("runs show {id}"));
+    assert_eq!(shown["request"]["state"], "waiting");
     assert_eq!(health(&mut cluster)["last_success"], Value::Null);
 }

@@ -92,7 +92,10 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                     self.warn_if_stopped(name, self.earlier_activity(name));
                 }
             }
-            if let left @ 1.. = waiting() {
+            let is_paused = self.runners.get(name).is_some_and(Runner::is_paused);
+            if let left @ 1.. = waiting()
+                && !is_paused
+            {
                 let reason = format!("requested runs left for the next pass: {left}");
                 self.failures.push((name.clone(), reason));
             }
@@ -354,6 +357,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         }
         let reason = match ticked.end.failure {
             Some(_) if trigger == RunTrigger::Request => Some(ticked.end.text.clone()),
+            None if ticked.end.pause().is_some() => None,
             None if trigger == RunTrigger::Request && ticked.end.wait.is_some() => {
                 Some(ticked.end.text.clone())
             }

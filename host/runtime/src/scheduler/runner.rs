@@ -369,6 +369,11 @@ impl Runner {
         }
     }
 
+    /// Whether the last tick has paused its run.
+    pub(super) fn is_paused(&self) -> bool {
+        (self.waiting.as_ref()).is_some_and(|waiting| waiting.wait.is_pause())
+    }
+
     /// Lets the next tick start at once, if the wait is of this kind.
     pub(super) fn forget_wait(&mut self, is_over: impl FnOnce(&Wait) -> bool) {
         if (self.waiting.take_if(|waiting| is_over(&waiting.wait))).is_some() {

@@ -101,3 +101,92 @@ fn join(first: &str, second: &str) -> String {
     };
     format!("{first}{separator}{second}")
 }
+
+#[cfg(test)]
+mod tests {
+    use aedile_clock::UnixMillis;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::model::schedule::Failure;
+
+    fn entry(epoch: u64, outcome: &str, mut detail: Value) -> RunRecord {
+        (detail["run_id"], detail["ticks"]) = (json!("run"), json!(1));
+        RunRecord {
+            id: 0,
+            plugin: String::new(),
+            version: String::new(),
+            digest: String::new(),
+            node: "a".to_owned(),
+            epoch,
+            started: UnixMillis(0),
+            ended: UnixMillis(0),
+            outcome: outcome.to_owned(),
+            summary: String::new(),
+            detail,
+        }
+    }
+
+    #[test]
+    fn a_resumed_count_is_exact_only_if_no_term_can_have_added_to_it() {
+        let totals = json!({"done": 7, "failed": 0, "changed_rows": 0, "at_least": false});
+        let interim = |epoch| entry(epoch, "more", json!({"totals": totals}));
+        let last = |epoch| {
+            entry(
+                epoch,
+                "more",
+                json!({"totals": totals, "is_last_of_term": true}),
+            )
+        };
+        let without_totals = |done| entry(4, "more", json!({"done": done}));
+        let leader = LeaderIdentity {
+            node: "a".to_owned(),
+            epoch: 5,
+        };
+        for (recent, expected) in [
+            (vec![interim(5), interim(4)], (7, false)),
+            (vec![last(4)], (7, false)),
+            (vec![last(3)], (7, true)),
+            (vec![interim(4)], (7, true)),
+            (
+                vec![without_totals(1), without_totals(2), last(3)],
+                (10, true),
+            ),
+            (
+                vec![entry(4, "done", json!({"totals": totals}))],
+                (0, false),
+            ),
+            (vec![], (0, true)),
+        ] {
+            let totals = RunTally::resume("run", true, &recent, &leader).totals;
+            assert_eq!((totals.done, totals.at_least), expected, "{recent:?}");
+        }
+    }
+
+    /// The text after these ticks, each with its outcome, text and items.
+    fn text_after(ticks: &[(RunOutcome, &str, u64)], describes_run: bool) -> String {
+        let mut tally = RunTally::new("run");
+        let texts = ticks.iter().map(|&(outcome, text, done)| {
+            let failure = outcome.is_failure().then_some(Failure::Reject);
+            let mut ticked = TickResult::for_test(text, failure, false);
+            (ticked.end.outcome, ticked.done) = (outcome, done);
+            tally.add(&mut ticked, describes_run);
+            ticked.end.text
+        });
+        Vec::from_iter(texts).pop().unwrap()
+    }
+
+    #[test]
+    fn the_last_text_accounts_for_the_earlier_ticks() {
+        use RunOutcome::{Done, More, Reject};
+        let first = (More, "copied 100", 100);
+        for last in [(Done, "copied 7", 7), (Reject, "denied", 0), (Done, "", 0)] {
+            let text = text_after(&[first, last], false);
+            let total = (100 + last.2).to_string();
+            assert!(text.contains(&total) && text.contains(last.1), "{text}");
+        }
+        assert_eq!(text_after(&[(Done, "copied 7", 7)], false), "copied 7");
+        let whole = (Done, "copied 107", 7);
+        assert_eq!(text_after(&[first, whole], true), whole.1);
+    }
+}

@@ -469,7 +469,7 @@ fn a_failing_job_is_reported_again_for_a_run_that_may_have_committed() {
     assert_eq!(cluster.events(), ["sql.charge failing"]);
     for (digit, error, messages) in [("a", "a lost reply", 1), ("a", "a trap", 0), ("b", "", 1)] {
         let reason = format!(
-            "settle it with `aedile runs retry {}`: {error}",
+            "{error}; settle it with `aedile runs retry {}`",
             digit.repeat(32)
         );
         cluster.host.external().jobs[0].reason = reason;

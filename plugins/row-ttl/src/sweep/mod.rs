@@ -186,7 +186,6 @@ impl<'a> Sweep<'a> {
         let has_missed = remaining > cursor.kept.expired()
             && cursor.route.next().is_none()
             && !cursor.is_exhausted
-            && !cursor.has_given_up()
             && self.walker.can_miss_rows(&cursor.route);
         if has_missed {
             self.restart(self.walker.route_by_index(host)?);

@@ -10,7 +10,8 @@ use crate::guest::parse;
 use crate::host::{FIRST_ATTEMPT, Job, Logging, Metrics, NO_TOTALS};
 use crate::{
     Answer, AttemptInfo, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId,
-    Plugin, Report, RunInfo, RunTotals, RunTrigger, Stored, StreamId, Sweep, TimestampMs, checkpoint,
+    Plugin, Report, RunInfo, RunTotals, RunTrigger, Stored, StreamId, Sweep, TimestampMs,
+    checkpoint,
 };
 
 /// A recorded call to a host function that has side effects.

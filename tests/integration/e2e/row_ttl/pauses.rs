@@ -17,24 +17,34 @@ aedile_tests_support::for_each_server!(a_run_waits_for_a_replica_whose_replay_is
 const QUERY: &str = "SELECT max(n) > 0 FROM flag";
 
 impl Fixture {
-    /// Waits until a tick has stored that the run is paused, and returns its cursor.
+    /// Waits until a tick has stored that the run is paused, and returns that record.
     async fn until_paused(&self) -> Value {
-        let is_waiting = |cursor: &Value| cursor["pause"]["Waiting"].is_object();
-        let paused = async || self.cursor().filter(is_waiting);
+        let paused = async || self.key("pause");
         until("the run is paused", BOUND, paused).await.0
     }
 
     /// Makes the next leader find that the run has been paused for five minutes.
     async fn prolong_pause(&mut self) {
-        self.until_paused().await;
+        let mut pause = self.until_paused().await;
         self.leader.take().unwrap().crash();
-        let mut cursor = self.cursor().unwrap();
-        let times = cursor["pause"]["Waiting"].as_object_mut().unwrap();
-        for since in times.values_mut() {
-            *since = json!(since.as_i64().unwrap() - 5 * 60_000);
+        for field in ["null_since", "count_at"] {
+            pause[field] = json!(pause[field].as_i64().map(|time| time - 5 * 60_000));
         }
-        self.set_cursor(&cursor.to_string());
+        let set = ["plugin", "keys", "set", &self.job(), "pause"];
+        self.json(0, &[&set[..], &[&pause.to_string()]].concat());
         self.lead().await;
+    }
+
+    /// Waits until the latest job has had two more ticks.
+    async fn until_checked_again(&self) {
+        let ticks = || {
+            self.json(0, &["plugin", "show", &self.job()])["cluster"]["status"]["ticks"].as_u64()
+        };
+        let before = ticks().unwrap_or(0);
+        until("further ticks", BOUND, async || {
+            ticks().filter(|ticks| *ticks > before + 1)
+        })
+        .await;
     }
 
     /// Deploys a job whose ticks are short.
@@ -70,13 +80,9 @@ async fn a_run_waits_at_its_start_and_midway(kind: Kind) {
     .await;
     // The answer is now null.
     fixture.sql("UPDATE flag SET n = NULL").await;
-    let paused = fixture.until_paused().await;
+    fixture.until_paused().await;
     let remaining = fixture.number(count).await;
-    let is_later = |cursor: &Value| cursor["consulted_at"] != paused["consulted_at"];
-    until("another tick", BOUND, async || {
-        fixture.cursor().filter(is_later)
-    })
-    .await;
+    fixture.until_checked_again().await;
     assert_eq!(fixture.number(count).await, remaining);
 
     fixture
@@ -86,21 +92,23 @@ async fn a_run_waits_at_its_start_and_midway(kind: Kind) {
 }
 
 #[tokio::test]
-async fn a_long_pause_ends_the_run_and_leaves_an_approval_to_the_next() {
+async fn a_long_pause_is_no_result_and_keeps_an_approval() {
     let mut fixture = with_flag(Kind::Sqlite, 10).await;
     let job = json!({"pause-while": QUERY, "max-delete": 1});
     fixture.deploy_pausing(&job).await;
     fixture.approve("10");
     let request = fixture.request();
     fixture.prolong_pause().await;
-    assert!(fixture.finish(0, &request).contains("`pause-while`"));
+    let waiting = fixture.json(REFUSED, &["runs", "show", &request, "--wait=5s"]);
+    assert_eq!(waiting["outcome"], "timed-out");
+    let shown = fixture.json(0, &["plugin", "show", &fixture.job()]);
+    assert_eq!(shown["health"]["state"], "new");
     assert_eq!(fixture.rows("t").await.len(), 10);
 
-    let request = fixture.request();
-    fixture.until_paused().await;
     fixture.sql("UPDATE flag SET n = 0").await;
     fixture.finish(0, &request);
     assert!(fixture.rows("t").await.is_empty());
+    assert_eq!(fixture.key("pause"), None);
 }
 
 #[tokio::test]
@@ -137,23 +145,22 @@ async fn a_trigger_that_arrives_during_a_pause_does_not_bypass_the_archive() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_tick_that_only_waits_does_not_end_a_request() {
-    let mut fixture = with_flag(Kind::Postgres, 200).await;
-    fixture.sql("UPDATE flag SET n = 0").await;
-    // A new session is paused for longer than a tick deletes, once the run has started.
-    let query = "SELECT max(n) > 0 AND now() < (SELECT backend_start + interval '2.5 s' \
-        FROM pg_stat_activity WHERE pid = pg_backend_pid()) FROM flag";
-    let job = json!({"pause-while": query, "rate-limit": 20});
-    fixture.deploy(0, &job, &["--on-demand"]).await;
+async fn a_paused_run_holds_no_connection() {
+    let mut fixture = with_flag(Kind::Postgres, 10).await;
+    fixture.deploy_pausing(&json!({"pause-while": QUERY})).await;
     let request = fixture.request();
-    let is_deleting = |cursor: &Value| cursor["deleted"].as_u64() > Some(0);
-    until("it deletes", BOUND, async || {
-        fixture.cursor().filter(is_deleting)
-    })
-    .await;
-    fixture.leader.take().unwrap().crash();
-    fixture.sql("UPDATE flag SET n = 1").await;
-    fixture.lead().await;
+    fixture.until_paused().await;
+    // Each check has a session of its own, so an older one would have outlasted a check.
+    let since = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::bigint";
+    let since = fixture.number(since).await;
+    fixture.until_checked_again().await;
+    let older = format!(
+        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() \
+         AND backend_type = 'client backend' AND pid <> pg_backend_pid() \
+         AND extract(epoch FROM backend_start) * 1e6 < {since}"
+    );
+    assert_eq!(fixture.number(&older).await, 0);
+    fixture.sql("UPDATE flag SET n = 0").await;
     fixture.finish(0, &request);
     assert!(fixture.rows("t").await.is_empty());
 }

@@ -425,3 +425,17 @@ fn shorten(text: &mut String) {
     let end = text.floor_char_boundary(MAX_TEXT - (text.len() - advice));
     text.replace_range(end..advice, "…");
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_reason_keeps_its_start_and_its_advice() {
+        let advice = "; settle it with `aedile runs retry 1`";
+        let mut reason = "é".repeat(MAX_TEXT) + advice;
+        shorten(&mut reason);
+        assert!(reason.starts_with('é') && reason.ends_with(advice));
+        assert!(reason.len() <= MAX_TEXT + '…'.len_utf8());
+    }
+}
