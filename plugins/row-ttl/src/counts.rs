@@ -72,9 +72,10 @@ impl ChildRows {
     }
 
     /// Each table's rows in words, if there are any tables.
-    pub(crate) fn describe(&self) -> Option<String> {
-        let table =
-            |(table, rows): &(String, u64)| format!("{} from {table}", Count::exactly(*rows));
+    pub(crate) fn describe(&self, is_partial: bool) -> Option<String> {
+        let table = |&(ref table, rows): &(String, u64)| {
+            format!("{} from {table}", Count { rows, is_partial })
+        };
         let tables: Vec<_> = self.0.iter().map(table).collect();
         (!tables.is_empty()).then(|| tables.join(", "))
     }

@@ -11,7 +11,7 @@
 //! | Which rows are protected | `protection`, `guards`, `hazards`, `cascades`, `blind_spots`, `triggers` |
 //! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
 //! | Counting | `scan`, `tally`, `sample` |
-//! | A run | `run`, `cursor`, `outcome`, `stall`, `overdue`, `pause` |
+//! | A run | `run`, `cursor`, `outcome`, `stall`, `standstill`, `overdue`, `pause` |
 //! | Limits and approvals | `selection`, `limit`, `survey`, `budget` |
 //! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `trigger_watch`, `pace`, `obstacle`, `faults`, `slow` |
 //! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
@@ -66,6 +66,7 @@ mod scan;
 mod selection;
 mod slow;
 mod stall;
+mod standstill;
 mod statements;
 mod stride;
 mod survey;

@@ -57,6 +57,8 @@ pub(crate) struct Progress<'a> {
     pub(crate) deleted_earlier: u64,
     pub(crate) kept: Kept,
     pub(crate) first_fault: Option<&'a str>,
+    /// Whether those faults are so few that they do not fail a run which has nothing else to delete.
+    pub(crate) has_isolated_faults: bool,
     pub(crate) is_catching_up: bool,
     /// Whether a crash or an interruption may have left some of its rows uncounted.
     pub(crate) is_count_partial: bool,
@@ -93,7 +95,7 @@ impl Progress<'_> {
             (End::OverLimit(excess), _) => self.refusal(excess),
             (End::NoReadableTime, _) => no_readable_time(table, self.column, self.kept.unreadable),
             (End::Stalled(size), _) => self.stall(size),
-            (_, Some(error)) if self.deleted == 0 => {
+            (_, Some(error)) if self.deleted == 0 && !self.has_isolated_faults => {
                 format!(
                     "no row of {table} was deleted, because each delete that was tried failed: {error}"
                 )
@@ -177,7 +179,7 @@ impl Progress<'_> {
         let archive = self
             .archive
             .map(|archive| format!("archived {rows} in {archive}"));
-        let children = self.children.describe();
+        let children = self.children.describe(self.is_count_partial);
         let children = children.map(|tables| format!("also deleted {tables}"));
         let clauses: Vec<_> = [Some(own), archive, children]
             .into_iter()
@@ -262,6 +264,7 @@ mod tests {
                     ..Kept::default()
                 },
                 first_fault,
+                has_isolated_faults: false,
                 is_catching_up: false,
                 is_count_partial: false,
                 warnings: Vec::new(),

@@ -21,7 +21,7 @@ use crate::survey::{Finding, Survey};
 use crate::sweep::Sweep;
 use crate::tally::{Accuracy, Tally};
 use crate::walk::Walker;
-use crate::{advice, overdue, stall, words};
+use crate::{advice, overdue, stall, standstill, words};
 
 /// How long a tick deletes. It is short because a corrected configuration waits for the tick's end.
 const DELETING_TIME: Duration = Duration::from_secs(2);
@@ -306,7 +306,14 @@ impl<'a> Run<'a> {
             advice: self.advice(host, end)?,
             ..self.progress(host)
         };
-        let report = progress.finished(end, done)?;
+        let verdict = progress.finished(end, done);
+        let report = match end {
+            End::Complete | End::Stalled(_) => {
+                let is_blind = progress.deleted == 0 && progress.kept.locked.rows > 0;
+                standstill::judge(host, self.config.fingerprint, verdict, is_blind)?
+            }
+            End::OverLimit(_) | End::NoReadableTime | End::Overdue(..) => verdict?,
+        };
         Cursor::clear(host);
         Ok(report)
     }
@@ -341,6 +348,11 @@ impl<'a> Run<'a> {
             deleted_earlier: cursor.deleted_earlier,
             kept: cursor.kept,
             first_fault: cursor.faults.first.as_deref(),
+            has_isolated_faults: stall::are_faults_isolated(
+                host,
+                &statements.target.name,
+                cursor.kept,
+            ),
             is_catching_up: cursor.is_catching_up,
             is_count_partial: host.run_totals().at_least,
             warnings: Vec::new(),

@@ -53,6 +53,12 @@ pub(crate) fn is_suspected(host: &mut impl Host, table: &Name, kept: Kept) -> bo
     age_ms(host, table).is_none_or(|age| age >= DAY_MS + RENEWAL_MS)
 }
 
+/// Whether a few rows have faults, in a job that has deleted others within a day.
+pub(crate) fn are_faults_isolated(host: &impl Host, table: &Name, kept: Kept) -> bool {
+    (1..=FEW_ROWS).contains(&kept.faulty.rows)
+        && age_ms(host, table).is_some_and(|age| age < DAY_MS + RENEWAL_MS)
+}
+
 fn are_all_stuck(kept: Kept) -> bool {
     kept.stuck() > FEW_ROWS && kept.stuck() == kept.expired()
 }

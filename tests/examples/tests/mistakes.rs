@@ -44,6 +44,8 @@ async fn check(language: Language) {
             let has_own_error = report["ticks"][0]["text"] == "lost";
             assert_eq!(has_own_error, group == "lost", "{name}: {report}");
             assert_eq!(report["sql"]["changed_rows"], 0, "{name}: {report}");
+            let text = report["ticks"][0]["text"].as_str().unwrap_or_default();
+            assert_eq!(text.ends_with("after 0 items"), name == "paused", "{text}");
         }
     }
 }

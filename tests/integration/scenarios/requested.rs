@@ -82,7 +82,8 @@ fn wait_for(cluster: &mut Cluster, id: &str, state: &str) -> Value {
 /// The input of each recorded run; empty for a run without one.
 fn inputs(cluster: &Cluster) -> Vec<String> {
     let runs = cluster.runs().into_iter().filter(|run| run.plugin == "job");
-    runs.map(|run| run.summary).collect()
+    let input = |summary: &str| summary.rsplit("latest: ").next().unwrap().to_owned();
+    runs.map(|run| input(&run.summary)).collect()
 }
 
 #[track_caller]

@@ -159,7 +159,29 @@ fn a_run_that_fails_or_is_cancelled_accounts_for_its_work() {
         assert_eq!(last["totals"]["done"], *done);
         let summary = last["summary"].as_str().unwrap();
         assert!(summary.contains(&format!(" {done} ")), "{request}");
+        let entry = &entries(&mut cluster)[0];
+        assert_eq!(entry["totals"]["done"], *done);
+        let outcome = if is_cancelled { "cancelled" } else { "reject" };
+        assert_eq!(entry["outcome"], outcome);
     }
+}
+
+#[test]
+fn work_is_no_recovery_for_a_job_that_was_rejected_after_work() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.leading("a", "");
+    deploy(&mut cluster, WORK, "--on-demand");
+    for _ in 0..2 {
+        request(&mut cluster);
+        cluster.advance(secs(5));
+        cluster.put(MODE, REJECT);
+        assert_eq!(state_after(&mut cluster, 5), "failing");
+        cluster.put(MODE, WORK);
+    }
+    let id = request(&mut cluster);
+    assert_eq!(state_after(&mut cluster, 10), "failing");
+    finish(&mut cluster, &id);
+    assert_eq!(state_after(&mut cluster, 1), "ok");
 }
 
 #[test]

@@ -43,6 +43,7 @@ export const OUTCOMES = {
   limit: ['bad', 'limit exceeded'],
   failed: ['bad', 'failed'],
   missed: ['bad', 'missed'],
+  cancelled: ['calm', 'cancelled'],
   'items-failed': ['warn', 'items failed'],
   'lease-lost': ['calm', 'lease lost'],
   'host-error': ['bad', 'host error'],

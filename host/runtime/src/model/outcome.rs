@@ -28,6 +28,8 @@ pub enum RunOutcome {
     Failed,
     /// The run could not start before its deadline.
     Missed,
+    /// An operator has cancelled the request between two of its ticks.
+    Cancelled,
     /// A canary has differed, was inconclusive, or waits for its promotion.
     Canary,
     /// A canary has failed.
@@ -91,10 +93,11 @@ impl RunOutcome {
         Self::HostError,
         Self::Waiting,
     ];
-    /// The outcomes of entries without a live tick.
-    const OF_EVENTS: [Self; 5] = [
+    /// The other outcomes of entries.
+    const OF_EVENTS: [Self; 6] = [
         Self::Failed,
         Self::Missed,
+        Self::Cancelled,
         Self::Canary,
         Self::CanaryFailed,
         Self::Promoted,
@@ -125,6 +128,7 @@ impl RunOutcome {
             Self::Waiting => "waiting",
             Self::Failed => "failed",
             Self::Missed => "missed",
+            Self::Cancelled => "cancelled",
             Self::Canary => "canary",
             Self::CanaryFailed => "canary-failed",
             Self::Promoted => "promoted",
@@ -145,7 +149,9 @@ impl RunOutcome {
                 (AttemptUse::None, Signal::Nothing, FollowUp::Continuation)
             }
             Self::Failed | Self::Missed => (AttemptUse::All, Signal::Failure, FollowUp::Operator),
-            Self::Canary | Self::Promoted => (AttemptUse::None, Signal::Nothing, FollowUp::None),
+            Self::Cancelled | Self::Canary | Self::Promoted => {
+                (AttemptUse::None, Signal::Nothing, FollowUp::None)
+            }
             Self::CanaryFailed => (AttemptUse::None, Signal::CandidateFailure, FollowUp::None),
         };
         Meaning {
@@ -202,6 +208,7 @@ mod tests {
                 "more",
                 "lease-lost",
                 "waiting",
+                "cancelled",
                 "canary",
                 "promoted"
             ]

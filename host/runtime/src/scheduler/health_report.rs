@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
 
-use super::status::{Settlement, TickStatus, Work};
+use super::status::{Settlement, TickStatus};
 use super::{Leader, TickResult};
 use crate::control::job_health::ALERT_DELAY;
 use crate::control::job_health::facts::{AfterTick, Attempt, Event, RunResult, Tick};
@@ -12,6 +12,7 @@ use crate::model::elapsed;
 use crate::model::outcome::RunOutcome;
 use crate::model::status::is_from_file;
 use crate::model::timetable::Timetable;
+use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::model::wait::Wait;
 use crate::source::LoadedPlugin;
@@ -74,13 +75,13 @@ impl HealthReporter {
         self.job.note(Event::Idle);
     }
 
-    /// Reports the end of a tick that [counts].
-    pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult) {
+    /// Reports the end of a tick that [counts], after which its run has these totals.
+    pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult, totals: Totals) {
         match &ticked.end.wait {
-            None => self.attempted(loaded, ticked, ticked.end.outcome).await,
+            None => self.attempted(loaded, ticked, totals).await,
             Some(pause) if pause.is_pause() => {
                 if ticked.items() != Items::default() {
-                    self.attempted(loaded, ticked, RunOutcome::More).await;
+                    self.attempted(loaded, ticked, totals).await;
                 }
                 self.job.note(Event::Paused(Some(pause.text.clone())));
             }
@@ -88,8 +89,12 @@ impl HealthReporter {
         }
     }
 
-    async fn attempted(&self, loaded: &LoadedPlugin, ticked: &TickResult, outcome: RunOutcome) {
+    async fn attempted(&self, loaded: &LoadedPlugin, ticked: &TickResult, totals: Totals) {
         let status = ticked.status();
+        let outcome = match ticked.end.pause() {
+            Some(_) => RunOutcome::More,
+            None => ticked.end.outcome,
+        };
         let ends_run = match ticked.trigger {
             Some(RunTrigger::Schedule) => status == TickStatus::Finished,
             _ => matches!(status.settlement(), Settlement::Complete | Settlement::Fail),
@@ -101,7 +106,7 @@ impl HealthReporter {
             return;
         };
         let was_failing = self.job.is_failing();
-        if !ends_run && proves_nothing(status, ticked.items(), was_failing) {
+        if !ends_run && proves_nothing(ticked, was_failing) {
             self.job.note(Event::Paused(None));
             return;
         }
@@ -115,6 +120,7 @@ impl HealthReporter {
             run: ticked.run.as_ref().map(|run| run.id.clone()),
             items: ticked.items(),
             after_tick,
+            is_setback: outcome == RunOutcome::Reject && totals.has_work(),
         }));
         if ends_run && ticked.trigger == Some(RunTrigger::Request) {
             self.job.save_soon();
@@ -145,6 +151,7 @@ impl HealthReporter {
             run,
             items: Items::default(),
             after_tick: AfterTick::Nothing,
+            is_setback: false,
         }));
         self.flush().await;
     }
@@ -185,13 +192,12 @@ impl HealthReporter {
     }
 }
 
-/// Whether a tick that continues its run leaves the job's state as it is. Only an item ends a failure,
-/// because a run that will fail again may first need many ticks to find that out.
-fn proves_nothing(status: TickStatus, items: Items, is_failing: bool) -> bool {
-    match status {
-        TickStatus::More(work) => items == Items::default() && (is_failing || work == Work::None),
-        _ => false,
-    }
+/// Whether a tick that continues its run leaves the job's state as it is. A run that will fail may need
+/// many ticks to find that out, so moving on is no success, and only an item ends a failure.
+fn proves_nothing(ticked: &TickResult, is_failing: bool) -> bool {
+    matches!(ticked.status(), TickStatus::More(_))
+        && ticked.items() == Items::default()
+        && (is_failing || !ticked.may_have_changed_data())
 }
 
 /// Whether a run affects the job's health. What becomes of an input says nothing about a schedule.

@@ -64,6 +64,8 @@ pub(super) struct Requests {
     /// The last request that was refused, has used all its attempts, or has failed but may have
     /// committed, until that is reported.
     pub(super) given_up: Option<RequestedRun>,
+    /// The request whose cancellation has ended the current run, until that is reported.
+    pub(super) cancelled: Option<RequestedRun>,
 }
 
 /// The term of a node or of a single pass, as far as the queues need it.
@@ -128,6 +130,7 @@ impl Requests {
             not_started: 0,
             is_mid_attempt: false,
             given_up: None,
+            cancelled: None,
         }
     }
 
@@ -267,6 +270,9 @@ impl Requests {
         if let Some(refused) = ended.rfind(|outcome| outcome.state == RunState::Failed) {
             self.given_up = Some(refused.clone());
         }
+        let mut ended = outcomes.iter().map(|(_, outcome)| outcome);
+        let cancelled = ended.rfind(|outcome| outcome.state == RunState::Cancelled);
+        self.cancelled = cancelled.filter(|_| self.serving.is_empty()).cloned();
         self.decide(outcomes).await;
         self.serving.first().map(trigger)
     }

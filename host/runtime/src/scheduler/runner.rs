@@ -125,6 +125,9 @@ impl Runner {
         let is_new_run = !self.requests.is_serving();
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
         let failed = self.report_given_up(loaded, None).await;
+        if let Some(request) = self.requests.cancelled.take() {
+            self.runs.cancelled(&request).await;
+        }
         if is_new_run || claimed.is_none() {
             self.record_progress().await;
         }
@@ -335,11 +338,11 @@ impl Runner {
         tracker.tick_ended(&ticked);
         let describes_run = current.get().is_some_and(|run| run.has_read_totals());
         tally.add(&mut ticked, describes_run);
-        self.tally = Some(tally);
+        let totals = self.tally.insert(tally).totals;
         let turn = account.get().and_then(|account| account.waits.take_turn());
         self.follow_wait(&ticked, earlier, turn);
         if counts {
-            self.health.ticked(loaded, &ticked).await;
+            self.health.ticked(loaded, &ticked, totals).await;
         } else if ticked.end.wait.is_some() {
             self.health.waiting(None);
         }

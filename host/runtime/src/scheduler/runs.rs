@@ -11,7 +11,9 @@ use aedile_clock::{BootInstant, SharedClock};
 use aedile_log::internal::{Condition, RowKind, RunHistory, delete_runs, record_runs};
 use aedile_log::{Log, LogError, RunRecord};
 
+use super::tally::join;
 use super::{Leader, TickResult};
+use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
 use crate::model::not_exercised::NotExercised;
@@ -215,6 +217,20 @@ impl RunRecorder {
             entry.sums.add(ticked);
         }
         self.flush().await
+    }
+
+    /// Ends the open entry, if it has served this request.
+    pub(super) async fn cancelled(&mut self, request: &RequestedRun) {
+        let now = self.clock().boot();
+        let is_own = |entry: &&mut OpenEntry| entry.request_ids.contains(&request.id);
+        let Some(entry) = self.entry.as_mut().filter(is_own) else {
+            return;
+        };
+        let reason = request.reason.as_deref().unwrap_or_default();
+        entry.record.outcome = RunOutcome::Cancelled.to_string();
+        entry.record.summary = join(&entry.record.summary, reason);
+        (entry.is_interim, entry.unwritten_since) = (false, Some(now));
+        self.flush().await;
     }
 
     /// The open entry, if the history lacks its last tick.

@@ -74,7 +74,7 @@ impl RunTally {
             own.done == 0 && (self.has_unreported_work || own.changed_rows > 0);
         let work = || format!("the run has {}", self.totals.describe());
         if !end.outcome.is_success() {
-            if earlier.has_work() || (end.pause().is_some() && own.has_work()) {
+            if self.totals.has_work() {
                 end.text = join(&end.text, &work());
             }
             self.result.clear();
@@ -93,7 +93,8 @@ impl RunTally {
     }
 }
 
-fn join(first: &str, second: &str) -> String {
+/// Two clauses, either of which can be empty.
+pub(super) fn join(first: &str, second: &str) -> String {
     let separator = if first.is_empty() || second.is_empty() {
         ""
     } else {

@@ -119,7 +119,7 @@ impl TickResult {
     /// What it adds to its run's totals. A tick without a report has not counted its work. If it has
     /// returned an error, its keys are taken for bookkeeping.
     pub(crate) fn totals(&self) -> Totals {
-        let has_changed = self.noted.may_have_changed_data() || !self.reclaimed.is_empty();
+        let has_changed = self.may_have_changed_data();
         Totals {
             done: self.done,
             failed: self.failed,
@@ -132,6 +132,11 @@ impl TickResult {
                 _ => has_changed || self.noted.has_changed_keys(),
             },
         }
+    }
+
+    /// Whether it has, or may have, changed more than keys.
+    pub(crate) fn may_have_changed_data(&self) -> bool {
+        self.noted.may_have_changed_data() || !self.reclaimed.is_empty()
     }
 
     /// Whether it rejected a request's input. That fails the request, but is no fault of the plugin.

@@ -89,6 +89,7 @@ const refused = {
 
 /** Each must succeed. @type {Record<string, () => unknown>} */
 const ordinary = {
+  paused: () => run.pause(`after ${run.totals().done} items`),
   async caught() { try { await fail(); } catch { /* It is handled. */ } },
   async handledLater() { const failed = fail(); await sleep(1); await failed.catch(() => {}); },
   handledAfterTheEnd() { const failed = fail(); sleep(1).then(() => failed).catch(() => {}); },

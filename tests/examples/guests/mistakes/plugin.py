@@ -44,6 +44,7 @@ CASES: dict[str, dict[str, Callable[[], object]]] = {
         "zone": lambda: os.environ.update(TZ="Asia/Tokyo"),
     },
     "ordinary": {
+        "paused": lambda: run.pause(f"after {run.totals().done} items"),
         "driven": driven,
         "closed": lambda: send().close(),
         "warning": lambda: warnings.warn("other", RuntimeWarning, stacklevel=1),

@@ -71,10 +71,11 @@ impl Trial<'_> {
     }
 
     /// Waits until the run has deleted another row, unless it ends first.
-    async fn until_progress(&mut self) {
-        let before = self.fixture.number(EXPIRED).await;
+    async fn until_progress(&self) {
+        let mut raw = Raw::connect(&self.fixture.url).await.unwrap();
+        let before = raw.integers(EXPIRED).await.unwrap();
         let has_advanced = async || {
-            (self.fixture.number(EXPIRED).await < before || self.has_ended()).then_some(())
+            (raw.integers(EXPIRED).await.unwrap() < before || self.has_ended()).then_some(())
         };
         until("the run deletes", BOUND, has_advanced).await;
     }

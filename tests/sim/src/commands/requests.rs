@@ -25,6 +25,14 @@ pub(super) struct Outcome {
     /// The outcome of the last tick.
     tick: String,
     summary: String,
+    /// The items of the whole run.
+    done: u64,
+}
+
+/// What the last tick has said in a summary, without the run's totals.
+pub(super) fn last_words(summary: &str) -> &str {
+    let words = summary.rsplit("; latest: ").next().unwrap_or(summary);
+    words.split("; the run has ").next().unwrap_or(words)
 }
 
 impl Outcome {
@@ -48,6 +56,7 @@ impl Outcome {
             attempts: request["attempts"].as_u64().unwrap_or_default(),
             tick: text(&request["last_run"]["outcome"]),
             summary: text(&request["last_run"]["summary"]),
+            done: (request["last_run"]["totals"]["done"].as_u64()).unwrap_or_default(),
         }
     }
 }
@@ -88,10 +97,15 @@ impl Request {
             ("cancelled", _) => self.may_be_cancelled && (outcome.attempts > 0 || self.ticks == 0),
             // `timed` compares these with the ticks.
             ("succeeded" | "failed", _) if self.plugin == Plugin::Timed => true,
-            ("succeeded", _) if is_observed => outcome.summary == label && self.ticks >= needed,
+            ("succeeded", _) if is_observed => {
+                let is_counted = self.job != Job::Long
+                    || (outcome.done <= self.ticks
+                        && (outcome.attempts > 1 || outcome.done >= needed));
+                last_words(&outcome.summary) == label && self.ticks >= needed && is_counted
+            }
             ("succeeded", _) => outcome.attempts > 0,
             ("failed", "reject") if self.plugin.is_probe() => {
-                self.job == Job::Rejects && outcome.summary == label
+                self.job == Job::Rejects && last_words(&outcome.summary) == label
             }
             ("failed", "reject" | "trap" | "limit") => true,
             ("failed", _) => outcome.attempts >= ATTEMPTS,

@@ -160,7 +160,10 @@ pub(super) fn print(result: &Requested, verb: &str, timeout: Duration) {
             }
         }
         (RunState::Failed | RunState::Cancelled, Some(reason)) => {
-            output::line(&format!("run {id} {state} ({reason})"))
+            output::line(&format!("run {id} {state} ({reason})"));
+            if let Some(last) = request.last_run.as_ref().filter(|_| run.is_none()) {
+                output::line(&format!("until then: {}", last.summary));
+            }
         }
         (RunState::Failed, None) if result.is_held => {}
         (RunState::Failed, None) if request.retry => {
@@ -320,15 +323,13 @@ fn result(request: &RequestedRun) -> String {
     if let Some(reason) = obstacle(request) {
         return format!("waits for {}", reason.text);
     }
-    if let Some(reason) = &request.reason {
-        return reason.clone();
-    }
     let summary = request.last_run.as_ref().map(|run| run.summary.clone());
-    let parts = failed_items(request).into_iter().chain(summary);
+    let ending = request.reason.clone().or_else(|| failed_items(request));
+    let parts = summary.into_iter().chain(ending);
     parts
         .filter(|part| !part.is_empty())
         .collect::<Vec<_>>()
-        .join(": ")
+        .join("; ")
 }
 
 /// The beginning of an input, on one line.

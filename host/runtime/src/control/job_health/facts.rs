@@ -17,6 +17,8 @@ const MAX_TEXT: usize = 1000;
 const FREQUENT: Duration = Duration::from_secs(50);
 /// Estimates of the same time differ by up to this much.
 const TOLERANCE_MS: u64 = 1000;
+/// How long a run must make progress to end a [`Setback`] without ending itself. Some runs never end.
+const CONVINCING_PROGRESS: Duration = Duration::from_hours(1);
 const ITEMS_FAILED: &str = "items-failed";
 
 /// How a run, or its latest attempt, ended.
@@ -63,6 +65,24 @@ pub(crate) struct Failure {
     pub(super) since: i64,
     pub(super) reason: String,
     pub(super) is_permanent: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) setback: Option<Setback>,
+}
+
+/// A run was rejected after it had done work. The next may get as far, so its work proves little.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Setback {
+    revision: Option<u64>,
+    /// Since when ticks have succeeded again.
+    progress_since: Option<i64>,
+}
+
+impl Setback {
+    /// Notes a tick that continues its run, and returns whether the failure outlasts it.
+    fn outlasts(&mut self, revision: Option<u64>, now: i64) -> bool {
+        let since = *self.progress_since.get_or_insert(now);
+        revision == self.revision && elapsed(since, now) < CONVINCING_PROGRESS
+    }
 }
 
 impl Failure {
@@ -127,6 +147,8 @@ pub(crate) struct Tick {
     pub(crate) run: Option<String>,
     pub(crate) items: Items,
     pub(crate) after_tick: AfterTick,
+    /// Whether it is a rejection, in a run that has done work.
+    pub(crate) is_setback: bool,
 }
 
 /// Something that the leader of a job has seen.
@@ -295,10 +317,21 @@ impl Facts {
 
     fn ticked(&mut self, tick: Tick, now: i64) -> Urgency {
         let before = self.verdict();
-        let after_tick = tick.after_tick;
+        let (after_tick, is_setback) = (tick.after_tick, tick.is_setback);
         let (attempt, failure) = self.extend_run(tick);
+        let mut setback = (self.failure.as_mut()).and_then(|failure| failure.setback.as_mut());
+        let revision = attempt.revision;
         match failure {
-            Some(reason) => self.fail(reason, after_tick, now),
+            Some(reason) => {
+                let is_setback = is_setback || setback.is_some_and(|old| old.revision == revision);
+                let setback = is_setback.then_some(Setback {
+                    revision,
+                    progress_since: None,
+                });
+                self.fail(reason, after_tick, setback, now);
+            }
+            None if after_tick == AfterTick::SameRun
+                && (setback.as_mut()).is_some_and(|setback| setback.outlasts(revision, now)) => {}
             None => self.succeed(now),
         }
         self.last_attempt = Some(attempt);
@@ -323,6 +356,7 @@ impl Facts {
             run,
             items,
             after_tick,
+            ..
         } = tick;
         let earlier = self.recent.pop_if(|_| run.is_some() && run == self.run);
         if earlier.is_none() {
@@ -355,7 +389,7 @@ impl Facts {
         (attempt, failure)
     }
 
-    fn fail(&mut self, reason: String, after_tick: AfterTick, now: i64) {
+    fn fail(&mut self, reason: String, after_tick: AfterTick, setback: Option<Setback>, now: i64) {
         let earlier = self.failure.take();
         self.failure = Some(Failure {
             since: earlier
@@ -364,6 +398,7 @@ impl Facts {
             is_permanent: after_tick == AfterTick::Nothing
                 || earlier.is_some_and(|failure| failure.is_permanent),
             reason,
+            setback,
         });
     }
 
@@ -429,6 +464,17 @@ fn shorten(text: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setback_ends_with_an_hour_of_progress_or_another_revision() {
+        let mut setback = Setback {
+            revision: Some(1),
+            progress_since: None,
+        };
+        let minute = |minutes: i64| (1000 + minutes) * 60_000;
+        assert!(setback.outlasts(Some(1), minute(0)) && setback.outlasts(Some(1), minute(59)));
+        assert!(!setback.outlasts(Some(2), minute(59)) && !setback.outlasts(Some(1), minute(60)));
+    }
 
     #[test]
     fn a_long_reason_keeps_its_start_and_its_advice() {

@@ -91,6 +91,7 @@ fn tick(run: &RunRecord) -> Option<Tick> {
             failed: detail.failed,
         },
         run: detail.run_id,
+        is_setback: false,
         after_tick: if RunOutcome::parse(&run.outcome).needs_operator() {
             AfterTick::Nothing
         } else {

@@ -126,6 +126,7 @@ fn assess(job: Job, mut facts: Facts, now: i64) -> JobHealth {
             since,
             reason,
             is_permanent: true,
+            setback: None,
         });
     }
     // Later failures must not hide it, until the job has succeeded again.

@@ -269,6 +269,7 @@ impl Facts {
                 run: None,
                 items: Items::default(),
                 after_tick,
+                is_setback: false,
             };
             self.apply(
                 Event::Ticked(tick),

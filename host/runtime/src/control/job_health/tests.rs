@@ -16,6 +16,7 @@ fn tick(run: &str, outcome: &str, [done, failed]: [u64; 2], after_tick: AfterTic
         ..Attempt::default()
     };
     Event::Ticked(Tick {
+        is_setback: false,
         attempt,
         run: Some(run.to_owned()),
         items: Items { done, failed },

@@ -8,6 +8,7 @@ use super::probe::End;
 use super::reasons::{Cause, lifetime};
 use super::trace::Tick;
 use super::{Findings, text};
+use crate::commands::requests::last_words;
 use crate::commands::requests::{ATTEMPTS, Request};
 use crate::commands::{Job, Model, Plugin};
 use crate::world::{Nanos, nanos};
@@ -198,7 +199,7 @@ fn check_triggers(model: &Model, causes: &[Cause], findings: &mut Findings) {
             continue;
         }
         let trigger = &row.detail["trigger"];
-        let has_input = model.requests.contains_key(&row.summary);
+        let has_input = model.requests.contains_key(last_words(&row.summary));
         let is_true = match text(trigger) {
             "schedule" => !has_input && ticks.iter().any(|(_, cause)| cause.schedule),
             "request" => ticks.iter().any(|(_, cause)| cause.request),
