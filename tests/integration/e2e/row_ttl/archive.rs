@@ -365,7 +365,12 @@ async fn a_row_that_cannot_be_copied_stays(kind: Kind) {
     assert_eq!(fixture.rows("child").await, [10, 30, 50]);
     assert_eq!(fixture.rows("old WHERE note = 2").await, [10]);
     assert_eq!(fixture.rows("old").await.len(), 58);
-    // Nothing else is left, so the faults now fail a run.
+    // Nothing else is left, so the faults fail a run once no deletion is recent.
+    fixture.run();
+    fixture.json(
+        0,
+        &["plugin", "keys", "delete", &fixture.job(), "last-deletion"],
+    );
     fixture.fail().await;
 }
 

@@ -92,11 +92,14 @@ impl Trial<'_> {
         health
     }
 
-    async fn disturb(&mut self, disturbance: Disturbance) {
+    async fn disturb(&mut self, disturbance: Disturbance, case: &Case) {
         let (fixture, job) = (&mut *self.fixture, self.job);
         match disturbance {
             Disturbance::Pause if job == SQL_JOB => {}
-            Disturbance::Pause => assert_eq!(self.pause().await["alerting"], false),
+            Disturbance::Pause => {
+                let health = self.pause().await;
+                assert!(case.is_failing || health["alerting"] == false, "{health}");
+            }
             Disturbance::AddColumn => {
                 fixture.sql("ALTER TABLE t ADD COLUMN extra int").await;
                 fixture.sql("ALTER TABLE t DROP COLUMN extra").await;
@@ -178,7 +181,7 @@ async fn check_run(fixture: &mut Fixture, job: &str, case: &Case) {
     }
     for disturbance in &case.disturbances {
         trial.until_progress().await;
-        trial.disturb(*disturbance).await;
+        trial.disturb(*disturbance, case).await;
     }
     let request = trial.request;
     let result = fixture.json(0, &["runs", "show", &request, "--wait=3m"]);
@@ -233,7 +236,11 @@ async fn results_and_health_follow_the_data(kind: Kind) {
         "--instance=expiry",
         "--on-demand",
     ];
-    let flags = ["--grant=sql.execute", "--limit=wall=8s", "--idempotent"];
+    let flags = [
+        "--grant=state,commands.put-kv,sql.execute",
+        "--limit=wall=8s",
+        "--idempotent",
+    ];
     let config = ["--plugin-config", &repeating.to_string()];
     fixture.json(0, &[&deploy[..], &flags, &config].concat());
 
