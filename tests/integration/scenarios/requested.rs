@@ -82,7 +82,11 @@ fn wait_for(cluster: &mut Cluster, id: &str, state: &str) -> Value {
 /// The input of each recorded run; empty for a run without one.
 fn inputs(cluster: &Cluster) -> Vec<String> {
     let runs = cluster.runs().into_iter().filter(|run| run.plugin == "job");
-    let input = |summary: &str| summary.rsplit("latest: ").next().unwrap().to_owned();
+    // A summary can have totals before the input, and a cancellation after it.
+    let input = |summary: &str| {
+        let latest = summary.rsplit("latest: ").next().unwrap();
+        latest.split("; ").next().unwrap().to_owned()
+    };
     runs.map(|run| input(&run.summary)).collect()
 }
 
