@@ -158,6 +158,7 @@ pub mod internal {
     pub use crate::control::resumable::{RunOrigin, RunStage, UnfinishedRun, continuation};
     pub use crate::control::run_now::submit_run;
     pub use crate::control::unsettled::{Doubt, UnsettledRun, retry_advice};
+    pub use crate::model::join_clauses;
     pub use crate::model::keyed_writes::RECENT_ENTRIES;
     pub use crate::model::outcome::RunOutcome;
     pub use crate::model::run_detail::{IdRange, RunDetail, is_run};

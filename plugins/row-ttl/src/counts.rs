@@ -194,3 +194,21 @@ impl Kept {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partial_count_of_children_is_a_lower_bound_for_each_table() {
+        let children = ChildRows(vec![("a".to_owned(), 1), ("b".to_owned(), 2)]);
+        let bounds = |is_partial| {
+            children
+                .describe(is_partial)
+                .unwrap()
+                .matches("at least")
+                .count()
+        };
+        assert_eq!([false, true].map(bounds), [0, 2]);
+    }
+}

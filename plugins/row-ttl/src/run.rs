@@ -309,8 +309,12 @@ impl<'a> Run<'a> {
         let verdict = progress.finished(end, done);
         let report = match end {
             End::Complete | End::Stalled(_) => {
-                let is_blind = progress.deleted == 0 && progress.kept.locked.rows > 0;
-                standstill::judge(host, self.config.fingerprint, verdict, is_blind)?
+                let locked = if progress.deleted == 0 {
+                    progress.kept.locked.rows
+                } else {
+                    0
+                };
+                standstill::judge(host, self.config.fingerprint, verdict, locked)?
             }
             End::OverLimit(_) | End::NoReadableTime | End::Overdue(..) => verdict?,
         };

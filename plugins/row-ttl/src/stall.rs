@@ -7,11 +7,11 @@ use crate::catalog::Name;
 use crate::counts::{Count, Kept};
 
 const KEY: &str = "last-deletion";
-const DAY_MS: i64 = 86_400_000;
+pub(crate) const DAY_MS: i64 = 86_400_000;
 /// The stored time is renewed only this often, which spares most ticks a write.
 const RENEWAL_MS: i64 = 600_000;
 /// So few rows are normal even in a table that has no others.
-const FEW_ROWS: u64 = 5;
+pub(crate) const FEW_ROWS: u64 = 5;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Deletion {

@@ -14,10 +14,11 @@ const END: &str = "end";
 const WORK: &str = "work";
 const PAUSE: &str = "pause";
 const REJECT: &str = "reject";
+const WORK_AND_PAUSE: &str = "one by one";
 const HOUR: u64 = 3600;
 
 /// Each working tick does one item, and the last tick finds nothing left.
-fn job() -> Module {
+fn job(version: &str) -> Module {
     let source = format!(
         r#"(import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
 (import "aedile:maintenance/run@0.1.0" "pause" (func $pause (param i32 i32)))
@@ -31,6 +32,10 @@ fn job() -> Module {
     (call $get (i32.const 0) (i32.const {}) (i32.const 2048))
     (if (call $is (i32.const {}))
         (then (call $pause (i32.const 48) (i32.const 12)) (return (i32.const 1024))))
+    (if (call $is (i32.const {}))
+        (then (call $pause (i32.const 48) (i32.const 12))
+            (i32.store (i32.const 1040) (i32.const 1))
+            (return (i32.const 1024))))
     (if (call $is (i32.const {}))
         (then (i32.store8 (i32.const 1024) (i32.const 1))
             (i32.store8 (i32.const 1032) (i32.const 1))
@@ -47,15 +52,16 @@ fn job() -> Module {
     (i32.const 1024))"#,
         MODE.len(),
         PAUSE.len(),
+        WORK_AND_PAUSE.len(),
         REJECT.len(),
         WORK.len(),
     );
-    Module::of("job", "1.0.0", &["state"], &source)
+    Module::of("job", version, &["state"], &source)
 }
 
 fn deploy(cluster: &mut Cluster, mode: &str, flags: &str) {
     cluster.put(MODE, END);
-    let module = cluster.module(&job());
+    let module = cluster.module(&job("1.0.0"));
     cluster.json(0, &format!("plugin deploy {module} {flags} --wait"));
     cluster.put(MODE, mode);
 }
@@ -258,7 +264,7 @@ fn neither_a_deploy_nor_a_pass_fails_for_a_pause() {
     let mut cluster = Cluster::new(Base, 1);
     let node = cluster.leading("a", "");
     cluster.put(MODE, PAUSE);
-    let module = cluster.module(&job());
+    let module = cluster.module(&job("1.0.0"));
     cluster.json(0, &format!("plugin deploy {module} --every 1m --wait"));
     assert_eq!(state_after(&mut cluster, 300), "new");
     cluster.terminate(&node);
@@ -268,4 +274,50 @@ fn neither_a_deploy_nor_a_pass_fails_for_a_pause() {
     let shown = cluster.json(0, &format!("runs show {id}"));
     assert_eq!(shown["request"]["state"], "waiting");
     assert_eq!(health(&mut cluster)["last_success"], Value::Null);
+}
+
+#[test]
+fn a_crash_costs_a_request_that_has_only_paused_no_attempt() {
+    let mut cluster = Cluster::new(Base, 1);
+    let first = cluster.leading("a", "");
+    deploy(&mut cluster, PAUSE, "--on-demand --attempts 1");
+    let id = request(&mut cluster);
+    cluster.advance(secs(40));
+    cluster.crash(first.machine);
+    cluster.leading("b", "");
+    assert_eq!(finish(&mut cluster, &id)["request"]["attempts"], 1);
+}
+
+#[test]
+fn a_job_that_pauses_after_each_item_is_healthy_and_lets_a_pass_end() {
+    let mut cluster = Cluster::new(Base, 1);
+    let node = cluster.leading("a", "");
+    deploy(&mut cluster, REJECT, "--every 10s");
+    assert_eq!(state_after(&mut cluster, 15), "failing");
+    cluster.terminate(&node);
+    cluster.put(MODE, WORK_AND_PAUSE);
+    let pass = cluster.spawn("run --until-idle --only job");
+    cluster.advance(secs(400));
+    cluster.wait_for_exit(&pass, 0);
+    let done = entries(&mut cluster)[0]["totals"]["done"].as_u64().unwrap();
+    assert!((200..=400).contains(&done), "{done}");
+    assert_eq!(health(&mut cluster)["state"], "ok");
+}
+
+#[test]
+fn a_canary_is_not_promoted_by_a_pause() {
+    let mut cluster = Cluster::new(Base, 1);
+    cluster.leading("a", "");
+    deploy(&mut cluster, PAUSE, "--every 10s");
+    cluster.advance(secs(30));
+    let module = cluster.module(&job("2.0.0"));
+    cluster.json(0, &format!("plugin deploy {module} --canary 2"));
+    let live = |cluster: &mut Cluster| {
+        cluster.json(0, "plugin show job")["cluster"]["status"]["version"].take()
+    };
+    assert_eq!(state_after(&mut cluster, 200), "ok");
+    assert_eq!(live(&mut cluster), "1.0.0");
+    cluster.put(MODE, END);
+    cluster.advance(secs(90));
+    assert_eq!(live(&mut cluster), "2.0.0");
 }

@@ -52,6 +52,15 @@ pub(crate) fn elapsed(from: i64, to: i64) -> Duration {
     Duration::from_millis(u64::try_from(to.saturating_sub(from)).unwrap_or(0))
 }
 
+/// Two clauses of a summary or a reason, either of which can be empty.
+pub fn join_clauses(first: &str, second: &str) -> String {
+    if first.is_empty() || second.is_empty() {
+        format!("{first}{second}")
+    } else {
+        format!("{first}; {second}")
+    }
+}
+
 /// Locks `mutex`, ignoring poisoning so that a panic in one task does not spread.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -2,6 +2,7 @@
 
 use aedile_engine::TickEnd;
 
+use crate::model::join_clauses;
 use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
 use crate::model::wait::Wait;
@@ -27,9 +28,8 @@ impl TickOutcome {
     /// Adds what the plugin cannot know to the summary of a tick that has succeeded.
     pub(crate) fn with_sql_warnings(mut self, count: u64) -> Self {
         if count > 0 && matches!(self.outcome, RunOutcome::Done | RunOutcome::More) {
-            let separator = if self.text.is_empty() { "" } else { "; " };
             let noun = if count == 1 { "warning" } else { "warnings" };
-            self.text += &format!("{separator}the database gave {count} {noun}");
+            self.text = join_clauses(&self.text, &format!("the database gave {count} {noun}"));
         }
         self
     }
@@ -55,19 +55,14 @@ impl TickOutcome {
         }
     }
 
-    /// The pause that the plugin has asked for, if that is its outcome.
-    pub(crate) fn pause(&self) -> Option<&Wait> {
-        self.wait.as_ref().filter(|wait| wait.is_pause())
+    /// Whether the plugin has paused its run.
+    pub(crate) fn is_pause(&self) -> bool {
+        self.wait.as_ref().is_some_and(Wait::is_pause)
     }
 
     /// Whether the tick was stopped at one of its limits.
     pub(crate) fn exceeded_limit(&self) -> bool {
         self.outcome == RunOutcome::Limit
-    }
-
-    /// Whether the tick has neither succeeded nor failed.
-    pub(crate) fn is_inconclusive(&self) -> bool {
-        self.lost || self.wait.is_some()
     }
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aedile_engine::series;
 
 use super::TickResult;
+use super::status::TickStatus;
 
 /// Series kept per plugin. It exceeds what one tick may publish.
 const MAX_SERIES: usize = series::MAX_SERIES + 256;
@@ -46,7 +47,7 @@ impl CustomMetrics {
             };
             self.samples.insert(key.clone(), sample);
         }
-        if !result.more && result.end.failure.is_none() && !result.end.is_inconclusive() {
+        if result.status() == TickStatus::Finished {
             // Otherwise the gauge of a deleted stream, say, would be exported forever.
             let previous = std::mem::replace(&mut self.completed, self.ticks);
             self.samples

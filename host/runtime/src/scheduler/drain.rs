@@ -40,6 +40,15 @@ pub(crate) struct PluginPass {
 pub(crate) trait Ticker {
     fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
 
+    /// Follows a tick that has paused its run. Returns whether the next one is due.
+    fn outwait_pause(
+        &mut self,
+        _loaded: &LoadedPlugin,
+        _ticked: &TickResult,
+    ) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
+    }
+
     /// Whether to tick the plugin, whatever its schedule.
     fn is_wanted(&self, _loaded: &LoadedPlugin) -> bool {
         true
@@ -119,7 +128,12 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                         MAX_UNSEEN_TICKS
                     }
                     TickStatus::Finished | TickStatus::More(_) => break,
-                    TickStatus::Waiting if ticked.end.pause().is_some() => break,
+                    TickStatus::Paused(_) => {
+                        if !ticker.outwait_pause(&result.loaded, &ticked).await {
+                            break;
+                        }
+                        MAX_UNSEEN_TICKS
+                    }
                     TickStatus::Interrupted => return Err(BackendError::LeaseLost),
                     TickStatus::Retry(_)
                     | TickStatus::Failed

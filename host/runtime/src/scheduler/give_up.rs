@@ -34,6 +34,8 @@ pub(super) async fn give_up(
         cause
     } else if schedule.is_per_period() {
         format!("{cause}; to run it for its time, use `aedile runs retry {run_id}`")
+    } else if ending == Ending::Exhausted {
+        format!("{cause}; once the cause has gone, use `aedile plugin run {plugin}`")
     } else {
         format!("{cause}; to run the job now, use `aedile plugin run {plugin}`")
     };

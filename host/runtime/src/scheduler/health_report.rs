@@ -77,23 +77,23 @@ impl HealthReporter {
 
     /// Reports the end of a tick that [counts], after which its run has these totals.
     pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult, totals: Totals) {
+        if !ticked.is_inconclusive() {
+            self.attempted(loaded, ticked, totals).await;
+        }
         match &ticked.end.wait {
-            None => self.attempted(loaded, ticked, totals).await,
             Some(pause) if pause.is_pause() => {
-                if ticked.items() != Items::default() {
-                    self.attempted(loaded, ticked, totals).await;
-                }
                 self.job.note(Event::Paused(Some(pause.text.clone())));
             }
             Some(wait) => self.waiting(Some(wait)),
+            None => {}
         }
     }
 
     async fn attempted(&self, loaded: &LoadedPlugin, ticked: &TickResult, totals: Totals) {
         let status = ticked.status();
-        let outcome = match ticked.end.pause() {
-            Some(_) => RunOutcome::More,
-            None => ticked.end.outcome,
+        let outcome = match status {
+            TickStatus::Paused(_) => RunOutcome::More,
+            _ => ticked.end.outcome,
         };
         let ends_run = match ticked.trigger {
             Some(RunTrigger::Schedule) => status == TickStatus::Finished,

@@ -14,7 +14,6 @@ use super::request_sweep::Sweep;
 use super::rerun::{PassActivity, Rerun};
 use super::runner::{Leader, Runner};
 use super::status::{TickStatus, Work};
-use super::waiting::Waiting;
 use super::{TickResult, audit, ownership};
 use crate::backend::{Backend as _, BackendError};
 use crate::control::new_runs::run_in_doubt;
@@ -29,7 +28,7 @@ use crate::source::{LoadedPlugin, PluginSet};
 /// How long a tick waits for the holder of the plugin's previous lease.
 const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
 
-/// How long a pass waits for a run that has paused in the middle of its work.
+/// How long a pass waits in all for a plugin that pauses in the middle of its work.
 const PAUSE_PATIENCE: Duration = Duration::from_mins(5);
 
 /// One pass over a set of plugins.
@@ -48,6 +47,8 @@ pub(crate) struct Pass<'a, C> {
     items: BTreeMap<String, Items>,
     /// What a plugin has done for requests without an input, if that takes the place of its own run.
     served: BTreeMap<String, PassActivity>,
+    /// How long it has waited for each plugin that has paused.
+    pauses: BTreeMap<String, Duration>,
     pub(crate) ticks: u64,
     /// The plugins whose runs failed or remain, with the reason.
     pub(crate) failures: Vec<(String, String)>,
@@ -67,6 +68,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             had_run: BTreeSet::new(),
             items: BTreeMap::new(),
             served: BTreeMap::new(),
+            pauses: BTreeMap::new(),
             ticks: 0,
             failures: Vec::new(),
             stopped: Vec::new(),
@@ -128,7 +130,9 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 if ticked.end.lost {
                     return Err(BackendError::LeaseLost);
                 }
-                if ticked.status() == TickStatus::Waiting {
+                if ticked.status() == TickStatus::Waiting
+                    || (ticked.end.is_pause() && !self.sit_out_pause(name, &ticked).await)
+                {
                     break;
                 }
                 if !ticked.had_input && !ticked.is_retry {
@@ -227,7 +231,11 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 TickStatus::More(Work::Seen) => most = MAX_TICKS,
                 TickStatus::More(Work::Reported) => most = MAX_UNSEEN_TICKS,
                 TickStatus::More(Work::None) => return Ok(None),
-                TickStatus::Waiting if ticked.end.pause().is_some() => return Ok(None),
+                TickStatus::Paused(_) => {
+                    if !self.sit_out_pause(name, &ticked).await {
+                        return Ok(None);
+                    }
+                }
                 TickStatus::Interrupted => return Err(BackendError::LeaseLost),
                 _ => error = Some(ticked.end.text),
             }
@@ -337,7 +345,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         let offer = (schedule.as_ref()).and_then(|schedule| schedule.recorded.offer(role));
         let (control, began) = ((self.control)(), clock.boot());
         let runner = self.runner(name);
-        let mut ticked = match ready {
+        let ticked = match ready {
             Ok(()) => {
                 runner
                     .tick(loaded, trigger, offer, control, may_start)
@@ -352,13 +360,9 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         self.schedules
             .extend(schedule.map(|schedule| (name.to_owned(), schedule)));
         self.ticks += 1;
-        if ticked.end.pause().is_some() {
-            self.sit_out_pause(name, &mut ticked).await;
-        }
         let reason = match ticked.end.failure {
             Some(_) if trigger == RunTrigger::Request => Some(ticked.end.text.clone()),
-            None if ticked.end.pause().is_some() => None,
-            None if trigger == RunTrigger::Request && ticked.end.wait.is_some() => {
+            None if trigger == RunTrigger::Request && ticked.status() == TickStatus::Waiting => {
                 Some(ticked.end.text.clone())
             }
             // A pass only warns of a backup that has failed.
@@ -372,29 +376,30 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         ticked
     }
 
-    /// Waits until a paused run's next tick is due, and makes `ticked` ask for it. A run that has done
-    /// nothing yet, or stays paused, is left to the next pass.
-    async fn sit_out_pause(&mut self, plugin: &str, ticked: &mut TickResult) {
+    /// Waits until a paused run's next tick is due. Returns false if the run is left to the next pass
+    /// instead, because it has done nothing yet or has had its time.
+    async fn sit_out_pause(&mut self, plugin: &str, ticked: &TickResult) -> bool {
         let (runner, owner) = (&self.runners[plugin], self.leader.queue_owner());
-        let totals = (ticked.run.as_ref()).and_then(|run| runner.totals_of(run));
-        let now = owner.clock.boot();
-        let is_patient = |waiting: &&Waiting| {
-            totals.is_some_and(Totals::has_work) && now.since(waiting.since) < PAUSE_PATIENCE
-        };
-        let Some(waiting) = runner.waiting.as_ref().filter(is_patient) else {
+        let has_work = runner.totals_after(ticked).is_some_and(Totals::has_work);
+        let waited = self.pauses.entry(plugin.to_owned()).or_default();
+        if let Some(waiting) = &runner.waiting
+            && has_work
+            && *waited < PAUSE_PATIENCE
+        {
+            let delay = waiting.ends().since(owner.clock.boot());
+            *waited += delay;
+            (owner.stop.run_until_cancelled(owner.clock.sleep(delay))).await;
+            return true;
+        }
+        if !self.stopped.iter().any(|name| name == plugin) {
             let text = &ticked.end.text;
             tracing::warn!(
                 plugin,
                 "the run is left to the next pass, because it {text}"
             );
-            if !self.stopped.iter().any(|name| name == plugin) {
-                self.stopped.push(plugin.to_owned());
-            }
-            return;
-        };
-        let delay = owner.clock.sleep(waiting.ends().since(now));
-        owner.stop.run_until_cancelled(delay).await;
-        (ticked.end.wait, ticked.more, ticked.advanced) = (None, true, true);
+            self.stopped.push(plugin.to_owned());
+        }
+        false
     }
 
     fn runner(&mut self, plugin: &str) -> &mut Runner {
@@ -420,6 +425,17 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
             ticked.end.text = report;
         }
         ticked
+    }
+
+    async fn outwait_pause(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+        let name = loaded.name();
+        if self.sit_out_pause(name, ticked).await {
+            return true;
+        }
+        if let Some(report) = self.runners[name].leave_pass_run(loaded, ticked).await {
+            self.failures.push((name.to_owned(), report));
+        }
+        false
     }
 
     fn is_wanted(&self, loaded: &LoadedPlugin) -> bool {

@@ -471,7 +471,7 @@ impl PluginStats {
 /// Whether a tick counts towards the plugin's circuit breaker. The rejection of an input is no fault.
 fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
     health_report::counts(loaded, ticked.had_input)
-        && !ticked.end.is_inconclusive()
+        && !ticked.is_inconclusive()
         && !ticked.rejects_input()
 }
 

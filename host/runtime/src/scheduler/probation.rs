@@ -46,11 +46,11 @@ impl Probation {
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> ProbationVerdict {
         let mut items = std::mem::take(&mut self.items);
         items.add(ticked.items());
-        if ticked.more {
+        if ticked.more || ticked.end.is_pause() {
             self.items = items;
         }
         match ticked.end.failure {
-            None if ticked.end.is_inconclusive() => ProbationVerdict::Undecided,
+            None if ticked.is_inconclusive() => ProbationVerdict::Undecided,
             // As with `retry`, the cause is more often a service than the version.
             None if items.all_failed() => {
                 self.failures = 0;

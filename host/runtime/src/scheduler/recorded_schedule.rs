@@ -51,7 +51,7 @@ pub(super) struct RecordedSchedule {
     verdict: Option<Ending>,
     /// The end of the run's delay.
     retry_at: Option<BootInstant>,
-    /// Whether the run's last tick was this task's, and reported `more` or paused.
+    /// Whether the run's last tick, apart from idle pauses, was this task's and asked for another.
     is_mid_attempt: bool,
     /// The run as the log has it once `unsaved` is written.
     stored: Option<OpenRun>,

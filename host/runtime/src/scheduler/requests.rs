@@ -59,7 +59,7 @@ pub(super) struct Requests {
     backoff: Option<(i64, BootInstant)>,
     /// The ticks in a row that could not start.
     not_started: u32,
-    /// Whether the current attempt has had a tick that reported more work, or has paused.
+    /// Whether the current attempt has had a tick that did work and asked for another.
     is_mid_attempt: bool,
     /// The last request that was refused, has used all its attempts, or has failed but may have
     /// committed, until that is reported.
@@ -355,19 +355,14 @@ impl Requests {
                 progress.run.clone_from(&ticked.run);
             }
         }
-        let is_written = run.is_some();
         self.note_result(run);
         self.not_started = match settlement {
             Settlement::Postpone => self.not_started.saturating_add(1),
             _ => 0,
         };
-        let is_paused = ticked.end.pause().is_some();
-        self.is_mid_attempt |= settlement == Settlement::Continue || is_paused;
+        self.is_mid_attempt |= settlement == Settlement::Continue;
         match settlement {
             _ if self.serving.is_empty() => {}
-            Settlement::Wait if is_paused && is_written => {
-                self.save(&self.serving).await;
-            }
             Settlement::Continue if has_news => {
                 for request in &mut self.serving {
                     request.progress.unsuccessful = 0;

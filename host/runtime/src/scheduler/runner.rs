@@ -213,13 +213,20 @@ impl Runner {
         }
         self.runs.flush().await;
         let recent = self.recent_entries().await.unwrap_or_default();
-        RunTally::resume(&run.id, has_begun, &recent, &self.leader.identity)
+        let backend = &self.leader.tasks.guards.backend;
+        let loss = last_loss(&backend.latest().state, backend.clock.unix());
+        RunTally::resume(&run.id, has_begun, &recent, (&self.leader.identity, loss))
     }
 
     /// What a run has done, if the last tick was one of its own.
     pub(super) fn totals_of(&self, run: &RunIdentity) -> Option<Totals> {
         let tally = self.tally.as_ref().filter(|tally| tally.run_id == run.id);
         tally.map(|tally| tally.totals)
+    }
+
+    /// What the run of the last tick has done, unless that could not start.
+    pub(super) fn totals_after(&self, last: &TickResult) -> Option<Totals> {
+        self.totals_of(last.run.as_ref()?)
     }
 
     async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {
@@ -315,12 +322,10 @@ impl Runner {
                 prepare
             ));
             let ticking = pin!(self.runs.during(ticking));
+            // A pause holds until a tick has ended without one.
+            let ends_wait = (earlier.as_ref()).is_some_and(|waiting| !waiting.wait.is_pause());
             let end_wait = || {
-                // A pause holds until a tick has ended without one.
-                if earlier
-                    .as_ref()
-                    .is_some_and(|waiting| !waiting.wait.is_pause())
-                {
+                if ends_wait {
                     leader.stats.set_wait(loaded.name(), None);
                 }
             };
@@ -391,13 +396,13 @@ impl Runner {
         loaded: &LoadedPlugin,
         ticked: &TickResult,
     ) -> Vec<RequestedRun> {
-        let totals = (ticked.run.as_ref()).and_then(|run| self.totals_of(run));
+        let totals = self.totals_after(ticked).unwrap_or_default();
         let waiting = self.waiting.as_ref().filter(|_| ticked.end.wait.is_some());
         let run = match waiting {
             Some(waiting) if !waiting.is_news() && ticked.failed == 0 => {
                 self.runs.note_wait(loaded, ticked).await
             }
-            _ => (self.runs.note(loaded, ticked, totals.unwrap_or_default())).await,
+            _ => self.runs.note(loaded, ticked, totals).await,
         };
         if run.is_none() && self.requests.is_serving() {
             self.requests.note_result(self.runs.unwritten());

@@ -11,11 +11,11 @@ use aedile_clock::{BootInstant, SharedClock};
 use aedile_log::internal::{Condition, RowKind, RunHistory, delete_runs, record_runs};
 use aedile_log::{Log, LogError, RunRecord};
 
-use super::tally::join;
 use super::{Leader, TickResult};
 use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
 use crate::model::error::chain;
+use crate::model::join_clauses;
 use crate::model::not_exercised::NotExercised;
 use crate::model::outcome::RunOutcome;
 use crate::model::reclaimed::Reclaimed;
@@ -92,8 +92,10 @@ struct OpenEntry {
     is_interim: bool,
     /// When it got the first tick that the history lacks.
     unwritten_since: Option<BootInstant>,
-    /// Whether the history has a row for it, and whether that says that the term has ended.
-    written: Option<bool>,
+    /// How many rows the history may have for it. It has several if a delete has failed.
+    rows: usize,
+    /// Whether its latest row says that the term has ended.
+    is_last_of_term: bool,
 }
 
 impl OpenEntry {
@@ -111,7 +113,8 @@ impl OpenEntry {
             revision: loaded.revision,
             is_interim: true,
             unwritten_since: None,
-            written: None,
+            rows: 0,
+            is_last_of_term: false,
         }
     }
 
@@ -126,14 +129,14 @@ impl OpenEntry {
             && self.record.digest == loaded.plugin.digest()
     }
 
-    fn row(&self, is_last_of_term: bool) -> RunRecord {
+    fn row(&self) -> RunRecord {
         let sums = &self.sums;
         let detail = RunDetail {
             scheduled_at: self.run.as_ref().and_then(|run| run.scheduled_at),
             run_id: self.run.as_ref().map(|run| run.id.clone()),
             totals: Some(self.totals),
             is_interim: self.is_interim,
-            is_last_of_term,
+            is_last_of_term: self.is_last_of_term,
             ticks: sums.ticks,
             trigger: self.trigger,
             done: sums.items.done,
@@ -189,9 +192,12 @@ impl RunRecorder {
         if !continues_entry && !ticked.should_record() && !totals.has_work() {
             return None;
         }
-        let (now, record) = (self.clock().boot(), self.record(loaded));
-        let ended = record.ended;
-        let entry = (self.entry).get_or_insert_with(|| OpenEntry::new(record, loaded, ticked));
+        let (now, ended) = (self.clock().boot(), self.clock().unix());
+        let entry = match self.entry.take() {
+            Some(entry) => entry,
+            None => OpenEntry::new(self.record(loaded), loaded, ticked),
+        };
+        let entry = self.entry.insert(entry);
         entry.sums.add(ticked);
         entry.totals = totals;
         entry.run.clone_from(&ticked.run);
@@ -222,13 +228,13 @@ impl RunRecorder {
     /// Ends the open entry, if it has served this request.
     pub(super) async fn cancelled(&mut self, request: &RequestedRun) {
         let now = self.clock().boot();
-        let is_own = |entry: &&mut OpenEntry| entry.request_ids.contains(&request.id);
-        let Some(entry) = self.entry.as_mut().filter(is_own) else {
+        let Some(entry) = &mut self.entry else { return };
+        if !entry.request_ids.contains(&request.id) {
             return;
-        };
+        }
         let reason = request.reason.as_deref().unwrap_or_default();
         entry.record.outcome = RunOutcome::Cancelled.to_string();
-        entry.record.summary = join(&entry.record.summary, reason);
+        entry.record.summary = join_clauses(&entry.record.summary, reason);
         (entry.is_interim, entry.unwritten_since) = (false, Some(now));
         self.flush().await;
     }
@@ -237,10 +243,10 @@ impl RunRecorder {
     pub(super) fn unwritten(&self) -> Option<Run> {
         let entry = self.entry.as_ref()?;
         entry.unwritten_since?;
-        Some(Run::new(&RunRecord {
-            detail: serde_json::json!({ "totals": entry.totals }),
-            ..entry.record.clone()
-        }))
+        Some(Run {
+            totals: Some(entry.totals),
+            ..Run::new(&entry.record)
+        })
     }
 
     /// Whether the last tick has made progress on this run, and had this revision.
@@ -273,14 +279,19 @@ impl RunRecorder {
 
     async fn write_entry(&mut self, is_last_of_term: bool) -> Option<Run> {
         let entry = self.entry.as_mut()?;
-        let written = entry.written.replace(is_last_of_term);
-        if entry.unwritten_since.take().is_none() && written == Some(is_last_of_term) {
+        if entry.unwritten_since.take().is_none() && entry.is_last_of_term == is_last_of_term {
             return None;
         }
-        let row = entry.row(is_last_of_term);
+        entry.is_last_of_term = is_last_of_term;
+        let (row, replaced) = (entry.row(), entry.rows);
+        entry.rows += 1;
         self.entry.take_if(|entry| !entry.is_interim);
         let run = Run::new(&row);
-        self.write(row, written.is_some()).await;
+        if self.write(row, replaced).await
+            && let Some(entry) = &mut self.entry
+        {
+            entry.rows = 1;
+        }
         Some(run)
     }
 
@@ -328,7 +339,7 @@ impl RunRecorder {
             detail: serde_json::json!(detail),
             ..self.record(loaded)
         };
-        self.write(record, false).await;
+        self.write(record, 0).await;
     }
 
     fn record(&self, loaded: &LoadedPlugin) -> RunRecord {
@@ -352,30 +363,32 @@ impl RunRecorder {
         &self.leader.tasks.guards.backend.clock
     }
 
-    /// Adds a row, which `replaces` the interim ones with its name.
-    async fn write(&self, record: RunRecord, replaces: bool) {
-        let (log, plugin) = (&self.leader.tasks.guards.backend.log, record.plugin.clone());
-        let replacement = replaces.then(|| record.clone());
-        self.leader.stats.record_run(record.clone(), replaces);
+    /// Adds a row in place of up to so many `replaced` ones. Returns whether that is done.
+    async fn write(&self, record: RunRecord, replaced: usize) -> bool {
+        let log = &self.leader.tasks.guards.backend.log;
+        self.leader.stats.record_run(record.clone(), replaced > 0);
         let write = async {
-            record_runs(log, vec![record]).await?;
-            match replacement {
-                Some(record) => Box::pin(delete_replaced(log, &record)).await,
-                None => Ok(()),
+            record_runs(log, vec![record.clone()]).await?;
+            if replaced > 0 {
+                Box::pin(delete_replaced(log, &record, replaced)).await?;
             }
+            Ok::<_, LogError>(())
         };
-        if let Ok(Err(error)) = self.clock().timeout(WRITE_WAIT, write).await {
-            tracing::warn!(plugin, error = %chain(&error), "failed to record a run");
+        let written = self.clock().timeout(WRITE_WAIT, write).await;
+        if let Ok(Err(error)) = &written {
+            let plugin = &record.plugin;
+            tracing::warn!(plugin, error = %chain(error), "failed to record a run");
         }
+        matches!(written, Ok(Ok(())))
     }
 }
 
-/// Deletes the earlier rows of an entry that has just been written. An earlier call may have left some.
-async fn delete_replaced(log: &Log, record: &RunRecord) -> Result<(), LogError> {
+/// Deletes up to `count` earlier rows of an entry that has just been written.
+async fn delete_replaced(log: &Log, record: &RunRecord, count: usize) -> Result<(), LogError> {
     let started = [Condition::StartedAt(record.started)];
     let query = RowKind::Runs(Some(&record.plugin)).matching(&started);
     let rows = RunHistory::Records(&log.records())
-        .newest_where(query, usize::MAX, |row| runs::is_same_entry(row, record))
+        .newest_where(query, count + 1, |row| runs::is_same_entry(row, record))
         .await?;
     let replaced = rows.iter().skip(1).filter(|row| runs::is_interim(row));
     delete_runs(log, &Vec::from_iter(replaced.map(|row| row.id))).await

@@ -20,13 +20,15 @@ pub enum TickStatus {
     Finished,
     /// It succeeded, and asks for another tick.
     More(Work),
+    /// It asks for another tick after a pause.
+    Paused(Work),
     /// It asks to be repeated after at least this long.
     Retry(Duration),
     /// It was rejected, trapped or exceeded a limit.
     Failed,
     /// The host could not start it, for example during an outage of the database.
     NotStarted,
-    /// It has paused its run, or lacked a connection, its key or the store's verification.
+    /// It lacked a connection, its key or the store's verification.
     Waiting,
     /// The host stopped it before its run was complete.
     Interrupted,
@@ -55,18 +57,20 @@ impl TickStatus {
     /// What this means for the requests that the tick served.
     pub fn settlement(self) -> Settlement {
         match self {
-            Self::More(Work::Seen | Work::Reported) => Settlement::Continue,
+            Self::More(Work::Seen | Work::Reported) | Self::Paused(Work::Seen | Work::Reported) => {
+                Settlement::Continue
+            }
             Self::Finished | Self::More(Work::None) => Settlement::Complete,
             Self::Failed => Settlement::Fail,
             Self::Retry(after) => Settlement::Retry(after),
             Self::NotStarted => Settlement::Postpone,
-            Self::Waiting => Settlement::Wait,
+            Self::Waiting | Self::Paused(Work::None) => Settlement::Wait,
             Self::Interrupted => Settlement::Requeue,
         }
     }
 
-    /// Whether the tick did work, and its run goes on.
+    /// Whether the tick did work, and its run goes on at once.
     pub(crate) fn is_under_way(self) -> bool {
-        self.settlement() == Settlement::Continue
+        matches!(self, Self::More(Work::Seen | Work::Reported))
     }
 }

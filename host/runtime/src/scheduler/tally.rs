@@ -1,8 +1,10 @@
 //! Adds up a run's ticks, so that each one's text describes the whole run. It has no clock or I/O.
 
+use aedile_clock::UnixMillis;
 use aedile_log::RunRecord;
 
 use super::{LeaderIdentity, TickResult};
+use crate::model::join_clauses;
 use crate::model::outcome::RunOutcome;
 use crate::model::run_detail::RunDetail;
 use crate::model::totals::Totals;
@@ -27,12 +29,12 @@ impl RunTally {
     }
 
     /// Takes a run up from its job's `recent` entries, which are newest first. It may have left none,
-    /// although it is known to have `begun`.
+    /// although it is known to have `begun`, and later ones may be lost if they precede a `loss` of records.
     pub(super) fn resume(
         run_id: &str,
         has_begun: bool,
         recent: &[RunRecord],
-        leader: &LeaderIdentity,
+        (leader, loss): (&LeaderIdentity, Option<UnixMillis>),
     ) -> Self {
         let mut tally = Self::new(run_id);
         let mut entries = (recent.iter())
@@ -48,7 +50,7 @@ impl RunTally {
         }
         let is_own = last.epoch == leader.epoch && last.node == leader.node;
         let was_handed_over = detail.is_last_of_term && last.epoch + 1 == leader.epoch;
-        tally.totals.at_least = !is_own && !was_handed_over;
+        tally.totals.at_least = !(is_own || was_handed_over) || Some(last.ended) <= loss;
         for (_, detail) in entries {
             if let Some(totals) = detail.totals {
                 tally.totals.add(totals);
@@ -72,10 +74,9 @@ impl RunTally {
         self.totals.at_least |= self.has_unreported_work && end.failure.is_some();
         self.has_unreported_work =
             own.done == 0 && (self.has_unreported_work || own.changed_rows > 0);
-        let work = || format!("the run has {}", self.totals.describe());
         if !end.outcome.is_success() {
             if self.totals.has_work() {
-                end.text = join(&end.text, &work());
+                end.text = join_clauses(&end.text, &clause(self.totals));
             }
             self.result.clear();
             return;
@@ -83,29 +84,23 @@ impl RunTally {
         let is_idle = end.text.is_empty() && !own.has_work();
         if is_idle && !self.result.is_empty() {
             end.text.clone_from(&self.result);
-        } else if end.text.is_empty() && earlier.has_work() {
-            end.text = work();
-        } else if !is_idle && !describes_run && (earlier.has_work() || earlier.at_least) {
-            let label = if end.text.is_empty() { "" } else { "latest: " };
-            end.text = join(&work(), &format!("{label}{}", end.text));
+        } else if end.text.is_empty() {
+            if earlier.has_work() || (earlier.at_least && !is_idle) {
+                end.text = clause(self.totals);
+            }
+        } else if !describes_run && (earlier.has_work() || earlier.at_least) {
+            end.text = format!("{}; latest: {}", clause(self.totals), end.text);
         }
         self.result.clone_from(&end.text);
     }
 }
 
-/// Two clauses, either of which can be empty.
-pub(super) fn join(first: &str, second: &str) -> String {
-    let separator = if first.is_empty() || second.is_empty() {
-        ""
-    } else {
-        "; "
-    };
-    format!("{first}{separator}{second}")
+fn clause(totals: Totals) -> String {
+    format!("the run has {}", totals.describe())
 }
 
 #[cfg(test)]
 mod tests {
-    use aedile_clock::UnixMillis;
     use serde_json::{Value, json};
 
     use super::*;
@@ -159,8 +154,13 @@ mod tests {
             ),
             (vec![], (0, true)),
         ] {
-            let totals = RunTally::resume("run", true, &recent, &leader).totals;
+            let totals = RunTally::resume("run", true, &recent, (&leader, None)).totals;
             assert_eq!((totals.done, totals.at_least), expected, "{recent:?}");
+        }
+        for (loss, is_bound) in [(-1, false), (0, true)] {
+            let since = (&leader, Some(UnixMillis(loss)));
+            let totals = RunTally::resume("run", true, &[last(4)], since).totals;
+            assert_eq!(totals.at_least, is_bound);
         }
     }
 

@@ -89,23 +89,40 @@ impl TickResult {
             Some(Failure::Retry(_)) if self.now.is_none() => TickStatus::NotStarted,
             Some(Failure::Retry(after)) => TickStatus::Retry(after),
             Some(Failure::Reject | Failure::Fault) => TickStatus::Failed,
+            None if self.end.is_pause() => TickStatus::Paused(self.work()),
             None if self.end.wait.is_some() => TickStatus::Waiting,
             None if self.end.lost => TickStatus::Interrupted,
             None if !self.more => TickStatus::Finished,
             None if self.was_stopped => TickStatus::Interrupted,
-            None if self.effects > 0 || self.advanced || self.noted.changed_rows > 0 => {
-                TickStatus::More(Work::Seen)
-            }
-            None if self.done > 0 => TickStatus::More(Work::Reported),
-            None => TickStatus::More(Work::None),
+            None => TickStatus::More(self.work()),
+        }
+    }
+
+    fn work(&self) -> Work {
+        if self.effects > 0 || self.advanced || self.noted.changed_rows > 0 {
+            Work::Seen
+        } else if self.done > 0 {
+            Work::Reported
+        } else {
+            Work::None
         }
     }
 
     /// Whether it has asked for another tick of its attempt, with or without a pause.
     pub(crate) fn continues_run(&self) -> bool {
-        let ends_request =
-            self.status() == TickStatus::More(Work::None) && !self.requests.is_empty();
-        (self.more && !ends_request) || self.end.pause().is_some()
+        match self.status() {
+            TickStatus::More(Work::None) => self.requests.is_empty(),
+            TickStatus::Paused(_) => true,
+            _ => self.more,
+        }
+    }
+
+    /// Whether it has neither succeeded nor failed. A tick that pauses is judged by its items.
+    pub(crate) fn is_inconclusive(&self) -> bool {
+        match self.status() {
+            TickStatus::Paused(_) => self.items() == Items::default(),
+            _ => self.end.lost || self.end.wait.is_some(),
+        }
     }
 
     /// The items that the plugin reported.
@@ -376,7 +393,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
             .insert("aedile_dropped".to_owned(), tick.metrics.dropped);
     }
     if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end
-        && (ticked.end.outcome.is_success() || ticked.end.pause().is_some())
+        && (ticked.end.outcome.is_success() || ticked.end.is_pause())
     {
         ticked.done = report.done;
         ticked.failed = report.failed;

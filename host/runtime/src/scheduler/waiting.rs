@@ -19,8 +19,6 @@ pub(super) struct Waiting {
     pub(super) wait: Wait,
     /// The earlier ticks in a row that have ended in such a wait.
     repeats: u32,
-    /// When the first of them ended.
-    pub(super) since: BootInstant,
     until: BootInstant,
     /// Its place in the queue for a connection. Once granted, it must be used or dropped promptly.
     turn: Option<Turn>,
@@ -44,7 +42,6 @@ impl Waiting {
         Self {
             wait,
             repeats,
-            since: earlier.map_or(now, |earlier| earlier.since),
             until: now + delay,
             turn,
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_ops::internal::{RunTarget, follow_request};
 use aedile_ops::runs::{self, Declared, Requested, RequestedRun, RunState, WaitKind, WaitReason};
 use aedile_ops::{Cluster, format};
-use aedile_runtime::internal::Items;
+use aedile_runtime::internal::{Items, join_clauses};
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
@@ -323,13 +323,9 @@ fn result(request: &RequestedRun) -> String {
     if let Some(reason) = obstacle(request) {
         return format!("waits for {}", reason.text);
     }
-    let summary = request.last_run.as_ref().map(|run| run.summary.clone());
+    let summary = request.last_run.as_ref().map_or("", |run| &run.summary);
     let ending = request.reason.clone().or_else(|| failed_items(request));
-    let parts = summary.into_iter().chain(ending);
-    parts
-        .filter(|part| !part.is_empty())
-        .collect::<Vec<_>>()
-        .join("; ")
+    join_clauses(summary, &ending.unwrap_or_default())
 }
 
 /// The beginning of an input, on one line.

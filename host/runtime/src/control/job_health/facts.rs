@@ -78,10 +78,11 @@ pub(super) struct Setback {
 }
 
 impl Setback {
-    /// Notes a tick that continues its run, and returns whether the failure outlasts it.
-    fn outlasts(&mut self, revision: Option<u64>, now: i64) -> bool {
-        let since = *self.progress_since.get_or_insert(now);
-        revision == self.revision && elapsed(since, now) < CONVINCING_PROGRESS
+    fn of(revision: Option<u64>) -> Self {
+        Self {
+            revision,
+            progress_since: None,
+        }
     }
 }
 
@@ -283,8 +284,10 @@ impl Facts {
     }
 
     fn pause(&mut self, text: Option<String>, now: i64) -> Urgency {
-        let ended = self.long_pause_since().filter(|_| text.is_none());
-        if let Some(since) = ended.filter(|_| self.failure.is_none()) {
+        if text.is_none()
+            && self.failure.is_none()
+            && let Some(since) = self.long_pause_since()
+        {
             self.resolve_lateness(since, LONG_PAUSE, now);
         }
         Waiting::update(&mut self.paused, text, now)
@@ -319,20 +322,17 @@ impl Facts {
         let before = self.verdict();
         let (after_tick, is_setback) = (tick.after_tick, tick.is_setback);
         let (attempt, failure) = self.extend_run(tick);
-        let mut setback = (self.failure.as_mut()).and_then(|failure| failure.setback.as_mut());
         let revision = attempt.revision;
-        match failure {
-            Some(reason) => {
-                let is_setback = is_setback || setback.is_some_and(|old| old.revision == revision);
-                let setback = is_setback.then_some(Setback {
-                    revision,
-                    progress_since: None,
-                });
-                self.fail(reason, after_tick, setback, now);
-            }
-            None if after_tick == AfterTick::SameRun
-                && (setback.as_mut()).is_some_and(|setback| setback.outlasts(revision, now)) => {}
-            None => self.succeed(now),
+        if let Some(reason) = failure {
+            let is_setback = is_setback || self.setback(revision).is_some();
+            self.fail(
+                reason,
+                after_tick,
+                is_setback.then_some(Setback::of(revision)),
+                now,
+            );
+        } else if after_tick != AfterTick::SameRun || !self.outlasts_progress(revision, now) {
+            self.succeed(now);
         }
         self.last_attempt = Some(attempt);
         (self.active_at, self.waiting) = (Some(now), None);
@@ -341,6 +341,20 @@ impl Facts {
         } else {
             Urgency::Periodic
         }
+    }
+
+    /// The setback of this revision, if its failure is one.
+    fn setback(&mut self, revision: Option<u64>) -> Option<&mut Setback> {
+        let setback = self.failure.as_mut()?.setback.as_mut()?;
+        (setback.revision == revision).then_some(setback)
+    }
+
+    /// Notes a successful tick that continues its run, and returns whether the job stays failing.
+    fn outlasts_progress(&mut self, revision: Option<u64>, now: i64) -> bool {
+        let Some(setback) = self.setback(revision) else {
+            return false;
+        };
+        elapsed(*setback.progress_since.get_or_insert(now), now) < CONVINCING_PROGRESS
     }
 
     /// Which revision made the last attempt, and whether a failure is permanent.
@@ -467,13 +481,15 @@ mod tests {
 
     #[test]
     fn a_setback_ends_with_an_hour_of_progress_or_another_revision() {
-        let mut setback = Setback {
-            revision: Some(1),
-            progress_since: None,
-        };
-        let minute = |minutes: i64| (1000 + minutes) * 60_000;
-        assert!(setback.outlasts(Some(1), minute(0)) && setback.outlasts(Some(1), minute(59)));
-        assert!(!setback.outlasts(Some(2), minute(59)) && !setback.outlasts(Some(1), minute(60)));
+        let mut facts = Facts::default();
+        let setback = Some(Setback::of(Some(1)));
+        facts.fail(String::new(), AfterTick::Nothing, setback, 0);
+        for (revision, minute, stays_failing) in
+            [(1, 0, true), (1, 59, true), (2, 59, false), (1, 60, false)]
+        {
+            let now = (1000 + minute) * 60_000;
+            assert_eq!(facts.outlasts_progress(Some(revision), now), stays_failing);
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(crate) enum Event {
     Interrupted,
     /// It succeeded, and has more work.
     More,
-    /// It has paused the run, whose attempt goes on.
+    /// It has only paused the run.
     Paused,
     /// It failed, or its node did. It asked for at least this delay.
     Failed(Duration),

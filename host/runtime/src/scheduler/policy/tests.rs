@@ -3,7 +3,7 @@ use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-const UNFINISHED: [TickStatus; 8] = [
+const UNFINISHED: [TickStatus; 10] = [
     TickStatus::More(Work::Seen),
     TickStatus::More(Work::Reported),
     TickStatus::More(Work::None),
@@ -11,6 +11,8 @@ const UNFINISHED: [TickStatus; 8] = [
     TickStatus::Failed,
     TickStatus::NotStarted,
     TickStatus::Waiting,
+    TickStatus::Paused(Work::Seen),
+    TickStatus::Paused(Work::None),
     TickStatus::Interrupted,
 ];
 

@@ -19,7 +19,7 @@ use crate::scheduler::open_run::{self, LastTick, Offer, OpenRun, later};
 use crate::scheduler::policy::attempts::{Ending, Event, MAX_REQUESTED_DELAY};
 use crate::scheduler::policy::{Due, ScheduleChange, Ticked, Trigger};
 use crate::scheduler::requests::REPORT_TIMEOUT;
-use crate::scheduler::status::TickStatus;
+use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{TickResult, cron, last_run};
 use crate::source::LoadedPlugin;
 
@@ -167,7 +167,9 @@ impl RecordedSchedule {
                     run.attempts.give_up();
                 }
                 self.retry_at = run.delay.map(|delay| self.boot() + delay.left(ended));
-                self.is_mid_attempt = matches!(event, Event::More | Event::Paused);
+                if event != Event::Paused {
+                    self.is_mid_attempt = event == Event::More;
+                }
             } else if event != Event::NotStarted {
                 run.attempts = run.attempts.after(Event::Interrupted, loaded.run_limits);
             }
@@ -339,8 +341,8 @@ fn last_tick(loaded: &LoadedPlugin, started: UnixMillis) -> LastTick {
 fn event(ticked: &TickResult, max_delay: Duration) -> Event {
     match (ticked.end.outcome.meaning().attempts, ticked.end.failure) {
         (AttemptUse::All, _) => Event::Rejected,
-        _ if ticked.end.pause().is_some() && ticked.done > 0 => Event::More,
-        _ if ticked.end.pause().is_some() => Event::Paused,
+        _ if ticked.status() == TickStatus::Paused(Work::None) => Event::Paused,
+        _ if ticked.end.is_pause() => Event::More,
         _ if ticked.now.is_none() || ticked.end.wait.is_some() => Event::NotStarted,
         (AttemptUse::One, Some(Failure::Retry(after))) => Event::Failed(after.min(max_delay)),
         (AttemptUse::One, _) => Event::Failed(Duration::ZERO),

@@ -53,15 +53,35 @@ impl Runner {
         }
         run.may_have_committed |= ticked.noted.may_have_committed();
         let is_in_doubt = match ticked.status().settlement() {
+            _ if ticked.end.is_pause() => return None,
             Settlement::Continue | Settlement::Postpone => return None,
-            Settlement::Wait if ticked.end.pause().is_some() => ticked.noted.has_unknown_commit,
             Settlement::Complete => ticked.items().all_failed() && ticked.noted.has_unknown_commit,
             _ => run.may_have_committed,
         };
+        self.end_pass_run(loaded, ticked, is_in_doubt).await
+    }
+
+    /// Ends this pass's run, which stays paused. Returns the report if that leaves it in doubt.
+    pub(in crate::scheduler) async fn leave_pass_run(
+        &self,
+        loaded: &LoadedPlugin,
+        ticked: &TickResult,
+    ) -> Option<String> {
+        let is_in_doubt = self.pass.as_ref()?.may_have_committed;
+        self.end_pass_run(loaded, ticked, is_in_doubt).await
+    }
+
+    async fn end_pass_run(
+        &self,
+        loaded: &LoadedPlugin,
+        last: &TickResult,
+        is_in_doubt: bool,
+    ) -> Option<String> {
         if is_in_doubt {
-            let run = run.clone();
-            return self.fail_pass_run(loaded, run, &ticked.end.text).await;
+            let run = self.pass.clone()?;
+            return self.fail_pass_run(loaded, run, &last.end.text).await;
         }
+        let view = self.leader.tasks.guards.backend.latest();
         let forget = PassRun::forget(&view.state, &self.plugin)?;
         let owner = self.leader.queue_owner();
         owner.persist(&self.plugin, vec![forget]).await;

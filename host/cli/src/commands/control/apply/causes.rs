@@ -22,6 +22,8 @@ pub(super) enum Cause {
     Shared {
         /// Their text with `…` where they differ, or else the clauses that they all end with.
         text: String,
+        /// Whether `text` is such an ending, which must follow the causes.
+        is_ending: bool,
         /// Each message's position, and what `text` lacks of it.
         cases: Vec<(usize, String)>,
     },
@@ -48,9 +50,15 @@ pub(super) fn merge(messages: &[Message<'_>]) -> Vec<Cause> {
                 .iter()
                 .map(|&position| texts[position].as_str())
                 .collect::<Vec<_>>();
-            let (text, rests) = with_gap(&texts).unwrap_or_else(|| common_ending(&texts));
+            let whole = with_gap(&texts);
+            let is_ending = whole.is_none();
+            let (text, rests) = whole.unwrap_or_else(|| common_ending(&texts));
             let cases = group.into_iter().zip(rests).collect();
-            vec![Cause::Shared { text, cases }]
+            vec![Cause::Shared {
+                text,
+                is_ending,
+                cases,
+            }]
         }
     };
     groups.into_iter().flat_map(causes).collect()
@@ -170,7 +178,15 @@ mod tests {
                 .collect::<Vec<_>>();
             let cases = (0..).zip(rests.map(str::to_owned)).collect();
             let text = common.to_owned();
-            assert_eq!(merge(&messages), [Cause::Shared { text, cases }]);
+            let is_ending = common.ends_with("fix it") && !common.contains('…');
+            assert_eq!(
+                merge(&messages),
+                [Cause::Shared {
+                    text,
+                    is_ending,
+                    cases
+                }]
+            );
         }
     }
 
