@@ -24,6 +24,7 @@ const CRASHES: usize = 3;
 const CONTESTED: i64 = 60;
 /// This row is never old.
 const LIVE: i64 = PARENTS;
+const ARCHIVED: &str = "SELECT count(*) FROM old";
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -134,6 +135,19 @@ impl Model {
     }
 }
 
+/// Waits until the archive has more than this many rows. It bounds each standstill and not the whole
+/// wait, because the application's conflicts can shrink the batches to single rows.
+async fn await_archive_beyond(fixture: &mut Fixture, goal: i64) {
+    let mut archived = fixture.number(ARCHIVED).await;
+    while archived <= goal {
+        let has_grown = async || {
+            let rows = fixture.number(ARCHIVED).await;
+            (rows > archived).then_some(rows)
+        };
+        archived = until("the run archives", BOUND, has_grown).await.0;
+    }
+}
+
 async fn no_row_is_lost_or_doubled(kind: Kind) {
     let mut fixture = Fixture::new(kind).await;
     let proxy = fixture.prepare_for_crashes().await;
@@ -175,12 +189,9 @@ async fn no_row_is_lost_or_doubled(kind: Kind) {
     let is_over = Cell::new(false);
     let crash = async {
         for _ in 0..CRASHES {
-            let count = "SELECT count(*) FROM old";
-            let before = fixture.number(count).await;
+            let before = fixture.number(ARCHIVED).await;
             fixture.request();
-            let has_progressed =
-                async || (fixture.number(count).await > before + 500).then_some(());
-            until("the run archives", BOUND, has_progressed).await;
+            await_archive_beyond(&mut fixture, before + 500).await;
             fixture.leader.take().unwrap().crash();
             if let Some(proxy) = &proxy {
                 proxy.lose(Lose::Reply, 1);
