@@ -22,9 +22,10 @@ const PARENTS: i64 = 40_000;
 const CRASHES: usize = 3;
 /// The application works on this many of the next rows that the job will meet.
 const CONTESTED: i64 = 60;
+/// It writes ten times while the job passes this many rows.
+const STRETCH: i64 = 20;
 /// This row is never old.
 const LIVE: i64 = PARENTS;
-const ARCHIVED: &str = "SELECT count(*) FROM old";
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -115,8 +116,9 @@ impl Model {
                 .unwrap()[0];
             let choice = (select(ACTIONS), 1..=CONTESTED).new_tree(&mut runner);
             let (action, distance) = choice.unwrap().current();
-            // Without a bound, it would keep every row while the job waits for a leader.
-            let writes: &mut u32 = written.entry(front).or_default();
+            // The bound follows the rows that the job has passed. With one for each batch, the
+            // conflicts would shrink the batches, and so cause ever more conflicts.
+            let writes: &mut u32 = written.entry(front / STRETCH).or_default();
             *writes += 1;
             if *writes <= 10 {
                 self.act(raw, kind, action, (front + distance).min(LIVE))
@@ -132,19 +134,6 @@ impl Model {
             .iter()
             .map(|child| self.children[child]);
         self.kept.iter().copied().chain(protected).collect()
-    }
-}
-
-/// Waits until the archive has more than this many rows. It bounds each standstill and not the whole
-/// wait, because the application's conflicts can shrink the batches to single rows.
-async fn await_archive_beyond(fixture: &mut Fixture, goal: i64) {
-    let mut archived = fixture.number(ARCHIVED).await;
-    while archived <= goal {
-        let has_grown = async || {
-            let rows = fixture.number(ARCHIVED).await;
-            (rows > archived).then_some(rows)
-        };
-        archived = until("the run archives", BOUND, has_grown).await.0;
     }
 }
 
@@ -189,9 +178,12 @@ async fn no_row_is_lost_or_doubled(kind: Kind) {
     let is_over = Cell::new(false);
     let crash = async {
         for _ in 0..CRASHES {
-            let before = fixture.number(ARCHIVED).await;
+            let count = "SELECT count(*) FROM old";
+            let before = fixture.number(count).await;
             fixture.request();
-            await_archive_beyond(&mut fixture, before + 500).await;
+            let has_progressed =
+                async || (fixture.number(count).await > before + 500).then_some(());
+            until("the run archives", BOUND, has_progressed).await;
             fixture.leader.take().unwrap().crash();
             if let Some(proxy) = &proxy {
                 proxy.lose(Lose::Reply, 1);
