@@ -208,7 +208,7 @@ fn status() -> Command {
     .about("Show the leader, jobs, nodes and recent runs")
     .long_about(
         "Show the lease (holder, epoch, time left), the log index, the backlog, each job's \
-             health, the cluster's nodes, and recent ticks that did work or failed. Needs only \
+             health, the cluster's nodes, and recent runs that did work or failed. Needs only \
              the database and contacts no node.",
     )
     .after_long_help(

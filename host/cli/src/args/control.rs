@@ -368,7 +368,7 @@ fn logs() -> Command {
         .about("Print a plugin's log lines and results from all nodes")
         .long_about(
             "Print the log lines and results of a plugin's last 20 runs, oldest first. The run \
-             history keeps the last 20 lines of each tick that did work, failed or was \
+             history keeps the last 20 lines of each run that did work, failed or was \
              requested. The complete output is in the node's own log.\n\n\
              Exits 2 if there is no such plugin. With --follow, exits 0 on Ctrl-C.",
         )

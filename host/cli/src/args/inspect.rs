@@ -57,8 +57,9 @@ pub(super) fn runs() -> Command {
     )
     .about("List, show and retry runs, or cancel, resume and repeat requested ones")
     .long_about(
-        "List ticks that did work or failed on any node, newest first. Consecutive ticks of one \
-         plugin form one run. The last 1000 runs of each plugin are kept.",
+        "List the runs that did work, failed or were requested on any node, newest first. A run has \
+         one entry with its totals, and one more for each failed attempt and each change of leader \
+         or version. The last 1000 entries of each plugin are kept.",
     )
     .after_long_help(
         "Examples:\n  \

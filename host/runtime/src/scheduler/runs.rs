@@ -1,4 +1,4 @@
-//! Writes the run history: ticks that did work or failed.
+//! Writes the history of the runs that did work, failed or were requested.
 //!
 //! The ticks of one attempt under one leader and version share an entry. While they go on, it is
 //! written every few seconds, each time in place of its earlier row, so that a crash loses little. A
