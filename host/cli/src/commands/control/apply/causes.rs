@@ -19,14 +19,40 @@ pub(super) struct Message<'a> {
 pub(super) enum Cause {
     /// The position of a message that no other job has.
     Own(usize),
-    Shared {
-        /// Their text with `…` where they differ, or else the clauses that they all end with.
-        text: String,
-        /// Whether `text` is such an ending, which must follow the causes.
-        is_ending: bool,
-        /// Each message's position, and what `text` lacks of it.
-        cases: Vec<(usize, String)>,
-    },
+    Shared(Shared),
+}
+
+/// What several jobs' messages have in common.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Shared {
+    /// Their text with `…` where they differ, or else the clauses that they all end with.
+    text: String,
+    /// Whether `text` is such an ending, which must follow the causes.
+    is_ending: bool,
+    /// Each message's position, and what `text` lacks of it.
+    pub(super) cases: Vec<(usize, String)>,
+}
+
+impl Shared {
+    /// Puts the common text before or after these lines about the cases.
+    pub(super) fn lines(&self, mut cases: Vec<String>) -> Vec<String> {
+        let mut heading = format!("{} jobs:", self.cases.len());
+        if self.is_ending {
+            cases.push(format!("for each: {}", self.text));
+        } else {
+            heading = format!("{heading} {}", self.text);
+        }
+        let indented = cases.iter().map(|line| format!("  {line}"));
+        std::iter::once(heading).chain(indented).collect()
+    }
+}
+
+/// The line about one case, whose `words` may be empty.
+pub(super) fn case_line(place: &str, words: &str) -> String {
+    match words {
+        "" => place.to_owned(),
+        _ => format!("{place}: {words}"),
+    }
 }
 
 /// Groups messages by their last clause, which is the remedy if they have one. The first message of
@@ -54,11 +80,11 @@ pub(super) fn merge(messages: &[Message<'_>]) -> Vec<Cause> {
             let is_ending = whole.is_none();
             let (text, rests) = whole.unwrap_or_else(|| common_ending(&texts));
             let cases = group.into_iter().zip(rests).collect();
-            vec![Cause::Shared {
+            vec![Cause::Shared(Shared {
                 text,
                 is_ending,
                 cases,
-            }]
+            })]
         }
     };
     groups.into_iter().flat_map(causes).collect()
@@ -145,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_shared_cause_appears_once_and_nothing_is_lost() {
-        for (texts, common, rests) in [
+        for (texts, common, rests, is_ending) in [
             (
                 [
                     "no `zone`: t.at, a date; set it",
@@ -153,24 +179,38 @@ mod tests {
                 ],
                 "no `zone`: …, a date; set it",
                 ["t.at", "the u.at"],
+                false,
             ),
             (
                 ["sql.ab may fail; run sql.a", "sql.ab may fail; run sql.b"],
                 "sql.ab may fail; run NAME",
                 ["", ""],
+                false,
             ),
             (
                 ["`0 1 x` is wrong; fix it", "`0 2 x` is wrong; fix it"],
                 "… is wrong; fix it",
                 ["`0 1 x`", "`0 2 x`"],
+                false,
             ),
             (
                 ["it is x; so y; stop; fix it", "it is z; stop; fix it"],
                 "stop; fix it",
                 ["it is x; so y", "it is z"],
+                true,
             ),
-            (["a a; fix it", "a a a; fix it"], "fix it", ["a a", "a a a"]),
-            (["fix it", "it is x; fix it"], "fix it", ["", "it is x"]),
+            (
+                ["a a; fix it", "a a a; fix it"],
+                "fix it",
+                ["a a", "a a a"],
+                true,
+            ),
+            (
+                ["fix it", "it is x; fix it"],
+                "fix it",
+                ["", "it is x"],
+                true,
+            ),
         ] {
             let messages = ["sql.a", "sql.b"].into_iter().zip(texts);
             let messages = messages
@@ -178,15 +218,12 @@ mod tests {
                 .collect::<Vec<_>>();
             let cases = (0..).zip(rests.map(str::to_owned)).collect();
             let text = common.to_owned();
-            let is_ending = common.ends_with("fix it") && !common.contains('…');
-            assert_eq!(
-                merge(&messages),
-                [Cause::Shared {
-                    text,
-                    is_ending,
-                    cases
-                }]
-            );
+            let shared = Shared {
+                text,
+                is_ending,
+                cases,
+            };
+            assert_eq!(merge(&messages), [Cause::Shared(shared)]);
         }
     }
 

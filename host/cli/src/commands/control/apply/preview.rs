@@ -78,24 +78,14 @@ impl<'a> Remarks<'a> {
         for cause in causes::merge(&messages) {
             match cause {
                 Cause::Own(at) => sorted.own[owners[at]].push(messages[at].text),
-                Cause::Shared {
-                    text,
-                    is_ending,
-                    cases,
-                } => {
-                    let case = |(at, words): &(usize, String)| match words.as_str() {
-                        "" => messages[*at].job.to_owned(),
-                        _ => format!("{}: {words}", messages[*at].job),
-                    };
-                    let count = cases.len();
-                    let is_uniform = cases.iter().all(|(_, words)| words.is_empty());
-                    let separator = if is_uniform { ", " } else { "\n  " };
-                    let cases = cases.iter().map(case).collect::<Vec<_>>().join(separator);
-                    sorted.shared.push(if is_ending {
-                        format!("{count} jobs:\n  {cases}\n  for each: {text}")
-                    } else {
-                        format!("{text}\n  {cases}")
-                    });
+                Cause::Shared(shared) => {
+                    let mut cases: Vec<_> = (shared.cases.iter())
+                        .map(|(at, words)| causes::case_line(messages[*at].job, words))
+                        .collect();
+                    if shared.cases.iter().all(|(_, words)| words.is_empty()) {
+                        cases = vec![cases.join(", ")];
+                    }
+                    sorted.shared.push(shared.lines(cases).join("\n"));
                 }
             }
         }

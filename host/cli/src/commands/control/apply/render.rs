@@ -46,24 +46,15 @@ pub(super) fn mistakes(path: &Path, mut plan: JobsPlan, json: bool) -> anyhow::R
                 stderr::line(&format!("{label} {file}, {place}: {message}"));
                 shown += 1;
             }
-            Cause::Shared {
-                text,
-                is_ending,
-                cases,
-            } => {
-                let heading = format!("{label} {file}, {} jobs:", cases.len());
-                stderr::line(&if *is_ending {
-                    heading
-                } else {
-                    format!("{heading} {text}")
-                });
-                for (at, words) in cases.iter().take(SHOWN_MISTAKES) {
-                    let separator = if words.is_empty() { "" } else { ": " };
-                    stderr::line(&format!("  {}{separator}{words}", place(&mistakes[*at])));
-                    shown += 1;
-                }
-                if *is_ending {
-                    stderr::line(&format!("  for each: {text}"));
+            Cause::Shared(shared) => {
+                let cases: Vec<_> = (shared.cases.iter().take(SHOWN_MISTAKES))
+                    .map(|(at, words)| causes::case_line(&place(&mistakes[*at]), words))
+                    .collect();
+                shown += cases.len();
+                let mut lines = shared.lines(cases);
+                lines[0] = format!("{label} {file}, {}", lines[0]);
+                for line in &lines {
+                    stderr::line(line);
                 }
             }
         }
