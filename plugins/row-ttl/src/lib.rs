@@ -46,7 +46,6 @@ mod lineage;
 mod listing;
 mod local_times;
 mod losses;
-mod migration;
 mod obstacle;
 mod outcome;
 mod overdue;
@@ -85,6 +84,7 @@ mod zone;
 
 use std::time::Duration;
 
+use aedile_migration as migration;
 use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs, approval};
 use aedile_turns::Turns;
 
@@ -164,7 +164,7 @@ fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     match expire(host, db, &run, keys, config, start) {
         result if run == DRY_RUN => result?,
         Ok(conclusion) => {
-            migration::forget(host);
+            keys::discard_if_present(host, migration::KEY);
             conclusion
         }
         Err(Failure::Reject(reason)) => Err(migration::excuse(host, reason)),

@@ -19,6 +19,7 @@ mod step;
 mod tests;
 
 use aedile_marks::Marker;
+use aedile_migration as migration;
 use aedile_plugin::{Failure, Host, Plugin, Report, RunTotals, sql};
 
 pub use crate::config::Config;
@@ -44,15 +45,21 @@ impl Plugin for SqlJob {
 
     fn tick(host: &mut impl Host, config: &Config) -> Result<Report, Failure> {
         let run = Run::current(host, config)?;
-        let mut report = if run.id == DRY_RUN {
-            from_first(host, config, &run)?
-        } else {
-            without_repeat(host, config, &run)?
-        };
-        // The counts of a dry run are invented.
         if run.id == DRY_RUN {
-            report.summary = format!("would run {}", statements(config));
-        } else if !report.more {
+            return Ok(Report {
+                // The counts of a dry run are invented.
+                summary: format!("would run {}", statements(config)),
+                ..from_first(host, config, &run)?
+            });
+        }
+        let mut report = match without_repeat(host, config, &run) {
+            Err(Failed::Statement(error)) if outcome::may_be_migration(&error) => {
+                return Err(migration::excuse(host, error.to_string()));
+            }
+            result => result?,
+        };
+        migration::clear(host);
+        if !report.more {
             run.succeed(host);
             report.summary += &earlier_attempts(config, host.run_totals());
         }
@@ -64,6 +71,7 @@ aedile_plugin::export!(SqlJob);
 
 /// Why statements have not succeeded.
 enum Failed {
+    /// The run may go on after this error, if its cause does not persist.
     Statement(sql::Error),
     Other(Failure),
 }
@@ -90,7 +98,7 @@ impl From<Failed> for Failure {
 }
 
 /// Runs the statements that the run's earlier attempts have left.
-fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failure> {
+fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Report, Failed> {
     let attempt = host.current_attempt();
     let mut marker = Marker::<Progress>::open(host, &run.id);
     let steps = step::classify(config.statements());
@@ -110,8 +118,10 @@ fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Re
                 ..completed(config, 0)
             });
         }
-        Plan::GiveUp(progress, reason) => return Err(marker.give_up(host, &progress, reason)),
-        Plan::Refuse(reason) => return Err(Failure::Reject(reason.to_owned())),
+        Plan::GiveUp(progress, reason) => {
+            return Err(marker.give_up(host, &progress, reason).into());
+        }
+        Plan::Refuse(reason) => return Err(Failure::Reject(reason.to_owned()).into()),
     };
     if config.mode == Mode::Autocommit && (!attempt.is_idempotent || progress.next() > 0) {
         return one_by_one::continue_at(host, config, run, &steps, marker, progress);
@@ -120,9 +130,9 @@ fn without_repeat(host: &mut impl Host, config: &Config, run: &Run) -> Result<Re
     from_first(host, config, run).map_err(|failed| match failed {
         Failed::Statement(error) if outcome::is_rollback_incomplete(&error) => {
             let reason = format!("{error}; {}", progress::declare_run(0));
-            marker.give_up(host, &Progress::UNKNOWN, reason)
+            marker.give_up(host, &Progress::UNKNOWN, reason).into()
         }
-        failed => failed.into(),
+        failed => failed,
     })
 }
 

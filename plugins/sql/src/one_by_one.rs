@@ -3,14 +3,14 @@
 //! They run in one tick, and so in one session. The run's mark names each write before it starts.
 
 use aedile_marks::Marker;
-use aedile_plugin::{Failure, Host, Report, sql};
+use aedile_plugin::{Host, Report, sql};
 
 use crate::config::Config;
 use crate::progress::{Progress, declare_statement};
 use crate::results::Count;
 use crate::run::Run;
 use crate::step::{Role, Step};
-use crate::{completed, execute_one, former_session, outcome};
+use crate::{Failed, completed, execute_one, former_session, outcome};
 
 /// Replays the settings that `progress` includes, and runs the statements after it.
 pub(crate) fn continue_at(
@@ -20,7 +20,7 @@ pub(crate) fn continue_at(
     steps: &[Step],
     mut marker: Marker<Progress>,
     mut progress: Progress,
-) -> Result<Report, Failure> {
+) -> Result<Report, Failed> {
     let (database, first) = (sql::database(&config.database), progress.next());
     // While the tick connects, or waits for a connection, the mark must show that no write is running.
     marker.save(host, &progress)?;
@@ -57,9 +57,10 @@ pub(crate) fn continue_at(
             during.filter(|_| outcome::may_have_committed(statement.text(), &error, dialect));
         return Err(if let Some(during) = in_doubt {
             let reason = format!("{error}; {}", declare_statement(index + 1));
-            marker.give_up(host, &during, reason)
+            marker.give_up(host, &during, reason).into()
         } else if let Some(obstacle) = progress.lost_state(steps) {
-            marker.give_up(host, &progress, format!("{error}; {obstacle}"))
+            let reason = format!("{error}; {obstacle}");
+            marker.give_up(host, &progress, reason).into()
         } else {
             marker.note(host, &progress);
             error.into()

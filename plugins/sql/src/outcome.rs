@@ -1,4 +1,4 @@
-//! Decides whether a write that has failed in `autocommit` may have committed, in whole or in part.
+//! Decides whether a statement that has failed may have committed, or may succeed after a migration.
 
 use aedile_plugin::Host;
 use aedile_plugin::sql::{Database, Dialect, Error, ErrorKind};
@@ -25,6 +25,19 @@ pub(crate) fn probe(host: &mut impl Host, database: Database<'_>) -> Result<Dial
 
 pub(crate) fn is_rollback_incomplete(error: &Error) -> bool {
     error.code == Some(INCOMPLETE_ROLLBACK)
+}
+
+/// Whether the statement has lacked something that a migration can remove for a moment.
+pub(crate) fn may_be_migration(error: &Error) -> bool {
+    /// A schema, a table, a column, a function, the key of an `ON CONFLICT`, or a privilege.
+    const MISSING: [&str; 8] = [
+        "3F000", "42P01", "42S02", "42703", "42S22", "42883", "42P10", "42501",
+    ];
+    /// MySQL gives these no SQLSTATE of their own: two privileges, a routine, and a view's table.
+    const MYSQL_MISSING: [u32; 4] = [1142, 1143, 1305, 1356];
+    let is_missing = MISSING.contains(&error.sqlstate.as_deref().unwrap_or_default())
+        || MYSQL_MISSING.contains(&error.code.unwrap_or_default());
+    is_missing && !is_rollback_incomplete(error)
 }
 
 pub(crate) fn may_have_committed(statement: &str, error: &Error, dialect: Dialect) -> bool {

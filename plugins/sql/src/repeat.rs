@@ -6,7 +6,7 @@ use aedile_plugin::{Failure, Host, Report, sql};
 use aedile_turns::{SLEEP, Stopwatch, Turns};
 use serde::{Deserialize, Serialize};
 
-use crate::outcome::probe;
+use crate::outcome::{may_be_migration, probe};
 use crate::results::Count;
 use crate::run::Run;
 use crate::{Config, Failed, count, execute_all};
@@ -125,7 +125,7 @@ pub(crate) fn until_unchanged(
         End::Unchanged => false,
         End::OutOfTime => true,
         // A tick that has made progress does not use up one of the run's attempts.
-        End::Failed(error) if error.is_temporary() && batches > 0 => {
+        End::Failed(error) if batches > 0 && (error.is_temporary() || may_be_migration(&error)) => {
             host.warn(&format!("a batch failed and will be repeated: {error}"));
             true
         }

@@ -216,3 +216,59 @@ fn a_summary_has_only_a_count_that_is_known() {
         assert!(summary.ends_with(expected), "{summary}");
     }
 }
+
+fn missing_table() -> Error {
+    let mut error = Error::new(ErrorKind::Statement, "no such table");
+    error.sqlstate = Some("42P01".to_owned());
+    error
+}
+
+#[test]
+fn a_missing_table_is_temporary_only_at_first_and_repeats_no_write() {
+    for mode in ["transaction", "repeat", "autocommit"] {
+        let mut host = Host::new("sql.totals");
+        host.current_run.id = "first".to_owned();
+        let config = json!({"statements": ["DELETE a", "INSERT b"], "mode": mode});
+        let refused = |host: &mut Host| {
+            host.database("app").fail("INSERT", missing_table());
+            tick(host, config.clone()).expect_err(mode)
+        };
+        assert!(matches!(refused(&mut host), Failure::Retry(_)), "{mode}");
+        tick(&mut host, config.clone()).expect(mode);
+        let mut writes = committed(&mut host);
+        writes.retain(|text| !text.starts_with("SELECT"));
+        assert_eq!(writes, ["DELETE a", "INSERT b"], "{mode}");
+
+        host.current_run.id = "next".to_owned();
+        host.advance(Duration::from_secs(20));
+        assert!(matches!(refused(&mut host), Failure::Retry(_)), "{mode}");
+        host.advance(Duration::from_secs(20));
+        assert!(matches!(refused(&mut host), Failure::Reject(_)), "{mode}");
+    }
+}
+
+#[test]
+fn a_missing_table_ends_a_dry_run_or_an_incomplete_rollback_at_once() {
+    for (run, code) in [("dry-run", None), ("live", Some(1196))] {
+        let mut host = Host::new("sql.totals");
+        host.current_run.id = run.to_owned();
+        let mut error = missing_table();
+        error.code = code;
+        host.database("app").fail("INSERT", error);
+        let result = tick(&mut host, json!({"statements": "INSERT b"}));
+        assert!(matches!(result, Err(Failure::Reject(_))), "{result:?}");
+    }
+}
+
+#[test]
+fn batches_before_a_migration_stay_counted() {
+    let mut host = Host::new("sql.purge");
+    host.current_run.id = "live".to_owned();
+    let config = json!({"statements": "DELETE a", "mode": "repeat"});
+    answer_batches(&mut host, 2);
+    host.database("app").fail("DELETE", missing_table());
+    answer_batches(&mut host, 1);
+    assert!(tick(&mut host, config.clone()).expect("progress").more);
+    let report = tick(&mut host, config).expect("the end");
+    assert!(report.summary.contains(" 30 "), "{report:?}");
+}

@@ -1,4 +1,4 @@
-//! Runs that wait for a connection, and runs whose commit gets no reply.
+//! Runs that wait for a connection or a migration, and runs whose commit gets no reply.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use aedile_tests_support::wait::{clock, until};
 use serde_json::{Value, json};
 
 aedile_tests_support::for_each_server!(retries_settle_a_run_whose_commit_got_no_reply);
+aedile_tests_support::for_each_database!(a_run_outlasts_a_migration_but_not_a_table_that_is_gone);
 
 const NEVER: &str = "0 3 29 2 *";
 const ENTRIES: &str = "SELECT count(*) FROM entry";
@@ -138,4 +139,39 @@ async fn retries_settle_a_run_whose_commit_got_no_reply(kind: Kind) {
     assert_eq!(ledger.number(ENTRIES).await, 2);
     let shown = site.command(0, &["plugin", "show", "sql.job0"]);
     assert_eq!(shown["health"]["state"], "ok");
+}
+
+async fn a_run_outlasts_a_migration_but_not_a_table_that_is_gone(kind: Kind) {
+    let target = Database::create(kind).await.unwrap();
+    let mut ledger = Ledger::create(&target.url()).await;
+    let mut migrator = target.raw().await.unwrap();
+    let site = Site::new(Kind::Sqlite, &database_entry(&target.url())).await;
+    let _leader = site.leader("a").await;
+    apply(&site, 1, "on-demand = true", &[]);
+    let steps = [
+        ("entry RENAME TO hidden", "hidden RENAME TO entry"),
+        (
+            "entry RENAME COLUMN step TO hidden",
+            "entry RENAME COLUMN hidden TO step",
+        ),
+    ];
+    for (runs, (first, second)) in (1..).zip(steps) {
+        migrator.run(&format!("ALTER TABLE {first}")).await.unwrap();
+        let queued = site.command(0, &["plugin", "run", "sql.job0"]);
+        let has_failed = async || {
+            let latest = history(&site).into_iter().next()?;
+            (latest["outcome"] == "retry").then_some(())
+        };
+        until("an attempt fails", BOUND, has_failed).await;
+        migrator
+            .run(&format!("ALTER TABLE {second}"))
+            .await
+            .unwrap();
+        let id = queued["request"]["id"].as_str().unwrap();
+        site.command(0, &["runs", "show", id, "--wait=2m"]);
+        assert_eq!(ledger.number(ENTRIES).await, runs);
+    }
+    migrator.run("DROP TABLE entry").await.unwrap();
+    let failed = site.command(6, &["plugin", "run", "sql.job0", "--wait=2m"]);
+    assert_eq!(failed["run"]["outcome"], "reject");
 }

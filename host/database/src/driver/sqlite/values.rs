@@ -87,6 +87,8 @@ pub(super) fn convert(error: rusqlite::Error) -> Error {
         // These share one result code.
         _ if message.starts_with("no such table") => "42P01",
         _ if message.starts_with("no such column") => "42703",
+        _ if message.starts_with("table ") && message.contains(" has no column named ") => "42703",
+        _ if message.starts_with("ON CONFLICT clause does not match") => "42P10",
         _ if message.ends_with("syntax error") => "42601",
         _ => "42000",
     };

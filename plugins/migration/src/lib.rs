@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use aedile_plugin::{Failure, Host, TimestampMs};
 
-use crate::keys;
-
-const KEY: &str = "refused-since";
+/// The key with the time of the first refusal. A tick that is not refused deletes or [`clear`]s it.
+pub const KEY: &str = "refused-since";
 const DELAY: Duration = Duration::from_secs(5);
 const PATIENCE_MS: i64 = 14_000;
 /// After this time, a refusal may have a new cause.
@@ -32,9 +31,9 @@ fn judge(since: Option<TimestampMs>, now: TimestampMs) -> Refusal {
 }
 
 /// The failure of a tick that was refused for this reason.
-pub(crate) fn excuse(host: &mut impl Host, reason: String) -> Failure {
+pub fn excuse(host: &mut impl Host, reason: String) -> Failure {
     let now = host.now();
-    let is_temporary = match judge(host.get_json(KEY).ok().flatten(), now) {
+    let is_temporary = match judge(refused_since(host), now) {
         Refusal::First => host.set_json(KEY, &now).is_ok(),
         Refusal::Recent => true,
         Refusal::Lasting => false,
@@ -46,9 +45,15 @@ pub(crate) fn excuse(host: &mut impl Host, reason: String) -> Failure {
     }
 }
 
-/// Notes that a tick has passed all checks.
-pub(crate) fn forget(host: &mut impl Host) {
-    keys::discard_if_present(host, KEY);
+/// Empties the key, for a job that has no grant to delete it.
+pub fn clear(host: &mut impl Host) {
+    if refused_since(host).is_some() && host.set_json(KEY, &None::<TimestampMs>).is_err() {
+        host.debug(&format!("the key `{KEY}` could not be cleared"));
+    }
+}
+
+fn refused_since(host: &impl Host) -> Option<TimestampMs> {
+    host.get_json(KEY).ok().flatten().flatten()
 }
 
 #[cfg(test)]
