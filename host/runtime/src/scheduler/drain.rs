@@ -40,8 +40,8 @@ pub(crate) struct PluginPass {
 pub(crate) trait Ticker {
     fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
 
-    /// Follows a tick that has paused its run. Returns whether the next one is due.
-    fn outwait_pause(
+    /// Waits for a paused run's next tick and returns true, or leaves the run to the next pass.
+    fn wait_or_leave_run(
         &mut self,
         _loaded: &LoadedPlugin,
         _ticked: &TickResult,
@@ -129,7 +129,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                     }
                     TickStatus::Finished | TickStatus::More(_) => break,
                     TickStatus::Paused(_) => {
-                        if !ticker.outwait_pause(&result.loaded, &ticked).await {
+                        if !ticker.wait_or_leave_run(&result.loaded, &ticked).await {
                             break;
                         }
                         MAX_UNSEEN_TICKS

@@ -427,7 +427,7 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
         ticked
     }
 
-    async fn outwait_pause(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+    async fn wait_or_leave_run(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
         let name = loaded.name();
         if self.sit_out_pause(name, ticked).await {
             return true;
