@@ -48,7 +48,7 @@ fn runs(cluster: &mut Cluster) -> usize {
 }
 
 /// A daily schedule that is next due in this many seconds.
-fn daily_in(cluster: &Cluster, seconds: i64) -> String {
+pub(crate) fn daily_in(cluster: &Cluster, seconds: i64) -> String {
     let time = cluster.now().0 / 1000 + seconds;
     let cron = format!(
         "{} {} {} * * *",

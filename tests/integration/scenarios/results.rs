@@ -1,12 +1,14 @@
 //! A run has one result with its totals, and a pause is neither a success nor a failure.
 
 use aedile_state::Dialect::Base;
+use aedile_tests_sim::script::Site;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
 
 use crate::alerts::serve;
-use crate::cluster::{Cluster, secs};
+use crate::cluster::{Cluster, plan, secs};
 use crate::health::get;
+use crate::repeats::daily_in;
 
 /// The key that tells [`job`] what to do, and its values, which differ in length.
 const MODE: &str = "mode";
@@ -320,4 +322,79 @@ fn a_canary_is_not_promoted_by_a_pause() {
     cluster.put(MODE, END);
     cluster.advance(secs(90));
     assert_eq!(live(&mut cluster), "2.0.0");
+}
+
+#[test]
+fn a_paused_run_goes_on_after_a_restore_and_claims_no_exact_count() {
+    for is_requested in [true, false] {
+        let mut cluster = Cluster::stopped(plan(Base));
+        let first = cluster.leading("a", "--standalone");
+        let schedule = if is_requested {
+            "--on-demand".to_owned()
+        } else {
+            daily_in(&cluster, 200)
+        };
+        deploy(&mut cluster, WORK, &schedule);
+        cluster.advance(secs(190));
+        let id = is_requested.then(|| request(&mut cluster));
+        cluster.advance(secs(40));
+        cluster.put(MODE, PAUSE);
+        cluster.advance(secs(30));
+        cluster.aedile(0, "plugin run backup --wait");
+        let run_id = entries(&mut cluster)[0]["run_id"].take();
+        // The backup lacks this work.
+        cluster.put(MODE, WORK);
+        cluster.advance(secs(5));
+        cluster.crash(first.machine);
+
+        cluster.use_database(Site::Second);
+        cluster.aedile(0, "restore --yes");
+        cluster.put(MODE, PAUSE);
+        cluster.aedile(0, "store confirm");
+        cluster.leading("b", "--standalone");
+        if let Some(id) = &id {
+            let shown = cluster.json(6, &format!("runs show {id} --wait 30s"));
+            assert_eq!(shown["request"]["suspended"], true);
+            cluster.json(0, &format!("runs resume {id}"));
+        }
+        // A restore forgets the job's health, and a pause is no success.
+        assert_eq!(state_after(&mut cluster, 600), "new");
+        let shown = cluster.json(0, "plugin show job");
+        assert_eq!(shown["cluster"]["waits_for"]["kind"], "pause");
+
+        cluster.put(MODE, WORK);
+        cluster.advance(secs(30));
+        cluster.put(MODE, END);
+        assert_eq!(state_after(&mut cluster, 20), "ok");
+        let last = &entries(&mut cluster)[0];
+        assert_eq!(last["outcome"], "done");
+        assert_eq!(last["run_id"], run_id);
+        assert_eq!(last["totals"]["at_least"], true, "{last}");
+        assert_eq!(cluster.json(0, "runs --failed")["runs"], json!([]));
+    }
+}
+
+#[test]
+fn a_restored_request_claims_no_exact_count_unlike_a_new_one() {
+    let mut cluster = Cluster::stopped(plan(Base));
+    let first = cluster.leading("a", "--standalone");
+    deploy(&mut cluster, WORK, "--on-demand");
+    cluster.terminate(&first);
+    let id = request(&mut cluster);
+    cluster.aedile(0, "backup now");
+    cluster.use_database(Site::Second);
+    cluster.aedile(0, "restore --yes");
+    cluster.aedile(0, "store confirm");
+    cluster.leading("b", "--standalone");
+    cluster.json(0, &format!("runs resume {id}"));
+    cluster.advance(secs(5));
+    assert_eq!(finish(&mut cluster, &id)["run"]["totals"]["at_least"], true);
+
+    cluster.put(MODE, WORK);
+    let id = request(&mut cluster);
+    cluster.advance(secs(5));
+    assert_eq!(
+        finish(&mut cluster, &id)["run"]["totals"]["at_least"],
+        false
+    );
 }

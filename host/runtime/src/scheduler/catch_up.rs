@@ -42,7 +42,7 @@ impl CatchUp {
             _ => true,
         };
         let matters = is_per_period || !loaded.is_idempotent();
-        let lost_until = || latest_plausible(losses::of_scheduled_runs(state), now);
+        let lost_until = || last_loss_of_runs(state, now);
         Self {
             is_per_period,
             deadline: loaded.run_limits.deadline(),
@@ -116,6 +116,11 @@ fn sends_post_or_patch(config: &Value) -> bool {
 /// The latest [loss of stored records](losses::of_records).
 pub(super) fn last_loss(state: &State, now: UnixMillis) -> Option<UnixMillis> {
     latest_plausible(losses::of_records(state), now)
+}
+
+/// The latest [loss of a scheduled run's record](losses::of_scheduled_runs).
+pub(super) fn last_loss_of_runs(state: &State, now: UnixMillis) -> Option<UnixMillis> {
+    latest_plausible(losses::of_scheduled_runs(state), now)
 }
 
 fn latest_plausible(

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::activity::RunTracker;
 use super::canary::Mirror;
-use super::catch_up::last_loss;
+use super::catch_up::{last_loss, last_loss_of_runs};
 use super::health_report::{self, HealthReporter};
 use super::open_run::Offer;
 use super::policy::{Queue, Trigger};
@@ -205,17 +205,29 @@ impl Runner {
         if let Some(tally) = last.filter(|tally| tally.run_id == run.id) {
             return tally;
         }
-        let has_begun = scheduled.is_some_and(|offer| offer.run.has_begun())
-            || self.requests.serving().iter().any(Pending::has_begun);
-        let was_due = (run.scheduled_at).is_some_and(|time| time < self.created.0);
-        if !has_begun && !(is_first_tick && was_due) {
+        let due = (run.scheduled_at).filter(|time| *time < self.created.0);
+        let has_begun = scheduled
+            .is_some_and(|offer| offer.run.has_begun() || offer.run.may_have_committed)
+            || self.requests.serving().iter().any(Pending::has_begun)
+            || self.may_be_replay(due);
+        if !has_begun && !(is_first_tick && due.is_some()) {
             return RunTally::new(&run.id);
         }
         self.runs.flush().await;
         let recent = self.recent_entries().await.unwrap_or_default();
         let backend = &self.leader.tasks.guards.backend;
         let loss = last_loss(&backend.latest().state, backend.clock.unix());
-        RunTally::resume(&run.id, has_begun, &recent, (&self.leader.identity, loss))
+        RunTally::resume(&run.id, has_begun, &recent, &self.leader.identity, loss)
+    }
+
+    /// Whether the run was `due` or requested before a loss of records, and so may have left no trace.
+    fn may_be_replay(&self, due: Option<i64>) -> bool {
+        let backend = &self.leader.tasks.guards.backend;
+        let (state, now) = (&backend.latest().state, backend.clock.unix());
+        let was_requested_before =
+            |request: &Pending| Some(UnixMillis(request.stored.at_ms)) <= last_loss(state, now);
+        due.is_some_and(|time| Some(UnixMillis(time)) <= last_loss_of_runs(state, now))
+            || self.requests.serving().iter().any(was_requested_before)
     }
 
     /// What a run has done, if the last tick was one of its own.

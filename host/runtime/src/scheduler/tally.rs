@@ -29,12 +29,13 @@ impl RunTally {
     }
 
     /// Takes a run up from its job's `recent` entries, which are newest first. It may have left none,
-    /// although it is known to have `begun`, and later ones may be lost if they precede a `loss` of records.
+    /// although it may have `begun`, and later ones may be lost if they precede a `loss` of records.
     pub(super) fn resume(
         run_id: &str,
         has_begun: bool,
         recent: &[RunRecord],
-        (leader, loss): (&LeaderIdentity, Option<UnixMillis>),
+        leader: &LeaderIdentity,
+        loss: Option<UnixMillis>,
     ) -> Self {
         let mut tally = Self::new(run_id);
         let mut entries = (recent.iter())
@@ -154,12 +155,12 @@ mod tests {
             ),
             (vec![], (0, true)),
         ] {
-            let totals = RunTally::resume("run", true, &recent, (&leader, None)).totals;
+            let totals = RunTally::resume("run", true, &recent, &leader, None).totals;
             assert_eq!((totals.done, totals.at_least), expected, "{recent:?}");
         }
         for (loss, is_bound) in [(-1, false), (0, true)] {
-            let since = (&leader, Some(UnixMillis(loss)));
-            let totals = RunTally::resume("run", true, &[last(4)], since).totals;
+            let loss = Some(UnixMillis(loss));
+            let totals = RunTally::resume("run", true, &[last(4)], &leader, loss).totals;
             assert_eq!(totals.at_least, is_bound);
         }
     }
