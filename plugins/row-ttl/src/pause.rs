@@ -18,7 +18,8 @@ const KEY: &str = "pause";
 
 /// How long an answer holds.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long the answer may stay null, and how long a pause lasts before overdue rows are counted.
+/// How long the answer may stay null or unavailable, and how long a pause lasts before overdue rows
+/// are counted.
 const PATIENCE: Duration = Duration::from_mins(5);
 /// The longest time between two such counts.
 const MAX_COUNT_INTERVAL: Duration = Duration::from_hours(1);
@@ -28,6 +29,16 @@ const COUNTING_TIME: Duration = Duration::from_secs(10);
 const NULL_REMEDY: &str =
     "fix what it watches, or say what a null means with coalesce(…, true) or coalesce(…, false)";
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Answer {
+    False,
+    True,
+    Null,
+    /// The database has become unreachable during a pause. As only a success ends a failure, a short
+    /// outage would otherwise leave the job failing for as long as the pause lasts.
+    Unavailable,
+}
+
 /// What a paused run remembers. It changes seldom, so that a long pause writes next to nothing.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Pause {
@@ -35,6 +46,9 @@ struct Pause {
     owner: u64,
     /// The answer has been null each time since then.
     null_since: Option<TimestampMs>,
+    /// The database has been unreachable each time since then.
+    #[serde(default)]
+    unavailable_since: Option<TimestampMs>,
     /// When to count the overdue rows.
     count_at: TimestampMs,
     /// The count in progress, of the rows that were overdue at this time.
@@ -50,15 +64,23 @@ impl Pause {
         Self {
             owner,
             null_since: None,
+            unavailable_since: None,
             count_at: later(now, PATIENCE),
             count: None,
         }
     }
 
     /// The state after another answer. A clock that goes back postpones nothing for long.
-    fn after(self, is_null: bool, now: TimestampMs) -> Self {
+    fn after(self, answer: Answer, now: TimestampMs) -> Self {
+        let start = |since: Option<TimestampMs>| Some(since.unwrap_or(now).min(now));
+        let (null_since, unavailable_since) = match answer {
+            Answer::False | Answer::True => (None, None),
+            Answer::Null => (start(self.null_since), None),
+            Answer::Unavailable => (self.null_since, start(self.unavailable_since)),
+        };
         Self {
-            null_since: is_null.then(|| self.null_since.map_or(now, |since| since.min(now))),
+            null_since,
+            unavailable_since,
             count_at: self.count_at.min(later(now, MAX_COUNT_INTERVAL)),
             ..self
         }
@@ -66,6 +88,10 @@ impl Pause {
 
     fn is_null_too_long(&self, now: TimestampMs) -> bool {
         (self.null_since).is_some_and(|since| later(since, PATIENCE) <= now)
+    }
+
+    fn tolerates_outage(&self, now: TimestampMs) -> bool {
+        (self.unavailable_since).is_none_or(|since| now < later(since, PATIENCE))
     }
 }
 
@@ -79,7 +105,7 @@ pub(crate) struct Gate<'a> {
     /// The pause in which the run's last tick has ended.
     stored: Option<Pause>,
     /// This tick's latest answer, and the time since.
-    latest: Option<(Option<bool>, Stopwatch)>,
+    latest: Option<(Answer, Stopwatch)>,
 }
 
 impl<'a> Gate<'a> {
@@ -109,21 +135,42 @@ impl<'a> Gate<'a> {
         let answer = match self.latest {
             Some((answer, since)) if since.elapsed(host) < INTERVAL => answer,
             _ => {
-                let answer = self.ask(host)?;
+                let answer = self.check(host)?;
                 self.latest = Some((answer, Stopwatch::start(host)));
                 answer
             }
         };
-        if answer == Some(false) {
+        if answer == Answer::False {
             self.stored = None;
         }
-        Ok(answer != Some(false))
+        Ok(answer != Answer::False)
+    }
+
+    fn check(&self, host: &impl Host) -> Result<Answer, Error> {
+        let is_patient =
+            (self.stored.as_ref()).is_some_and(|pause| pause.tolerates_outage(host.now()));
+        match self.ask(host) {
+            Ok(Some(false)) => Ok(Answer::False),
+            Ok(Some(true)) => Ok(Answer::True),
+            Ok(None) => Ok(Answer::Null),
+            Err(error) if is_patient && error.kind == ErrorKind::Unavailable => {
+                Ok(Answer::Unavailable)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn latest_answer(&self) -> Answer {
+        self.latest.map_or(Answer::True, |(answer, _)| answer)
     }
 
     /// Whether a pause goes on, and its tick needs nothing but the query.
     pub(crate) fn stays_closed(&mut self, host: &impl Host) -> Result<bool, Error> {
-        let is_routine = |pause: &Pause| !self.must_count(pause, host.now());
-        Ok(self.stored.as_ref().is_some_and(is_routine) && self.is_closed(host)?)
+        let Some(pause) = &self.stored else {
+            return Ok(false);
+        };
+        let must_count = self.must_count(pause, host.now());
+        Ok(self.is_closed(host)? && (!must_count || self.latest_answer() == Answer::Unavailable))
     }
 
     fn must_count(&self, pause: &Pause, now: TimestampMs) -> bool {
@@ -137,9 +184,9 @@ impl<'a> Gate<'a> {
         host: &mut impl Host,
         table: Option<(&Walker<'_>, TimestampMs)>,
     ) -> Result<Report, Failure> {
-        let (now, is_null) = (host.now(), matches!(self.latest, Some((None, _))));
+        let (now, answer) = (host.now(), self.latest_answer());
         let earlier = (self.stored.clone()).unwrap_or_else(|| Pause::new(self.owner, now));
-        let mut pause = earlier.after(is_null, now);
+        let mut pause = earlier.after(answer, now);
         if pause.is_null_too_long(now) {
             return Err(Failure::Reject(format!(
                 "`pause-while` has stayed null, so the run has stopped; {NULL_REMEDY}"
@@ -151,10 +198,10 @@ impl<'a> Gate<'a> {
         if self.stored.as_ref() != Some(&pause) {
             host.set_json(KEY, &pause)?;
         }
-        host.pause(if is_null {
-            "`pause-while` is null"
-        } else {
-            "`pause-while` is true"
+        host.pause(match answer {
+            Answer::Null => "`pause-while` is null",
+            Answer::Unavailable => "the database of `pause-while` is unreachable",
+            Answer::False | Answer::True => "`pause-while` is true",
         });
         Ok(Report::idle())
     }
@@ -250,7 +297,8 @@ mod tests {
 
     fn after(answers: &[(bool, TimestampMs)]) -> Pause {
         let next = |pause: Pause, &(is_null, minute): &(bool, TimestampMs)| {
-            pause.after(is_null, minute * MINUTE)
+            let answer = if is_null { Answer::Null } else { Answer::True };
+            pause.after(answer, minute * MINUTE)
         };
         answers.iter().fold(Pause::new(0, 999 * MINUTE), next)
     }
@@ -260,6 +308,16 @@ mod tests {
         let pause = after(&[(true, 0), (true, 3), (false, 4), (true, 5), (true, 9)]);
         assert!(!pause.is_null_too_long(9 * MINUTE) && pause.is_null_too_long(10 * MINUTE));
         assert!(!after(&[(true, 0), (false, 1)]).is_null_too_long(99 * MINUTE));
+    }
+
+    #[test]
+    fn an_outage_is_tolerated_for_five_minutes_and_hides_no_null() {
+        let down = |pause: Pause, minute| pause.after(Answer::Unavailable, minute * MINUTE);
+        let pause = down(down(after(&[(true, 0)]), 1), 4);
+        assert!(pause.tolerates_outage(5 * MINUTE) && !pause.tolerates_outage(6 * MINUTE));
+        assert!(pause.is_null_too_long(5 * MINUTE));
+        let answered = pause.after(Answer::True, 7 * MINUTE);
+        assert!(answered.tolerates_outage(99 * MINUTE));
     }
 
     #[test]

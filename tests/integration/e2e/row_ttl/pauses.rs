@@ -2,6 +2,7 @@
 
 use aedile_tests_support::databases::{Cluster, Durability, Kind, Raw};
 use aedile_tests_support::environment::{BOUND, SHORT_TTL};
+use aedile_tests_support::proxy::Proxy;
 use aedile_tests_support::wait::until;
 use serde_json::{Value, json};
 
@@ -12,7 +13,10 @@ aedile_tests_support::for_each_database!(
     only_a_query_for_one_boolean_is_accepted,
     the_documented_office_hours_end_at_six,
 );
-aedile_tests_support::for_each_server!(a_run_waits_for_a_replica_whose_replay_is_stopped);
+aedile_tests_support::for_each_server!(
+    a_run_waits_for_a_replica_whose_replay_is_stopped,
+    only_a_long_outage_during_a_pause_is_a_failure,
+);
 
 const QUERY: &str = "SELECT max(n) > 0 FROM flag";
 
@@ -23,11 +27,20 @@ impl Fixture {
         until("the run is paused", BOUND, paused).await.0
     }
 
+    /// Waits until the paused run has noted an outage, or its end.
+    async fn until_outage_is(&self, is_noted: bool) {
+        let agrees = async || {
+            let pause = self.key("pause")?;
+            (pause["unavailable_since"].is_i64() == is_noted).then_some(())
+        };
+        until("the run notes the database's state", BOUND, agrees).await;
+    }
+
     /// Makes the next leader find that the run has been paused for five minutes.
     async fn prolong_pause(&mut self) {
         let mut pause = self.until_paused().await;
         self.leader.take().unwrap().crash();
-        for field in ["null_since", "count_at"] {
+        for field in ["null_since", "unavailable_since", "count_at"] {
             pause[field] = json!(pause[field].as_i64().map(|time| time - 5 * 60_000));
         }
         let set = ["plugin", "keys", "set", &self.job(), "pause"];
@@ -296,6 +309,33 @@ async fn a_run_waits_for_a_replica_whose_replay_is_stopped(kind: Kind) {
     assert_eq!(fixture.rows("t").await.len(), 100);
 
     follower.run(resume).await.unwrap();
+    fixture.finish(0, &request);
+    assert!(fixture.rows("t").await.is_empty());
+}
+
+async fn only_a_long_outage_during_a_pause_is_a_failure(kind: Kind) {
+    let mut fixture = with_flag(kind, 10).await;
+    let (mut proxy, url) = Proxy::of_commits(&fixture.app).await.unwrap();
+    fixture.configure(&format!("ttl = '{SHORT_TTL}'"), &url, "");
+    fixture.deploy_pausing(&json!({"pause-while": QUERY})).await;
+    let request = fixture.request();
+    fixture.until_paused().await;
+
+    proxy.refuse().await;
+    fixture.until_outage_is(true).await;
+    proxy.accept().await.unwrap();
+    fixture.until_outage_is(false).await;
+    assert_eq!(fixture.json(0, &["runs", "--failed"])["runs"], json!([]));
+    let shown = fixture.json(0, &["plugin", "show", &fixture.job()]);
+    assert_eq!(shown["health"]["state"], "new");
+
+    proxy.refuse().await;
+    fixture.until_outage_is(true).await;
+    fixture.prolong_pause().await;
+    fixture.until_failing().await;
+    assert_eq!(fixture.rows("t").await.len(), 10);
+    fixture.sql("UPDATE flag SET n = 0").await;
+    proxy.accept().await.unwrap();
     fixture.finish(0, &request);
     assert!(fixture.rows("t").await.is_empty());
 }
