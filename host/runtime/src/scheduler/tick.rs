@@ -145,7 +145,8 @@ impl TickResult {
                 RunOutcome::Done | RunOutcome::More | RunOutcome::Waiting => {
                     self.noted.has_unknown_commit
                 }
-                RunOutcome::Retry | RunOutcome::Reject => has_changed,
+                // Its job may know of changes that the host cannot see, as in a table without transactions.
+                RunOutcome::Retry | RunOutcome::Reject => has_changed || self.noted.is_given_up,
                 _ => has_changed || self.noted.has_changed_keys(),
             },
         }

@@ -258,6 +258,8 @@ async fn no_attempt_follows_an_incomplete_rollback() {
     for (mode, entries) in [("transaction", 1), ("repeat", 2), ("autocommit", 3)] {
         fixture.deploy(mode, &[CREDIT]);
         let request = fixture.fail(true);
+        let failed = fixture.project.outcome(6, &request);
+        assert_eq!(failed["run"]["totals"]["at_least"], true, "{failed}");
         fixture.retry(6, &request, &[]);
         assert_eq!(fixture.entries().await, entries, "{mode}");
     }
