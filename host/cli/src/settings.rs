@@ -369,7 +369,7 @@ settings! {
         "Print JSON instead of text",
         "One object on standard output. Its keys are stable.";
     EVERY = "all", "AEDILE_ALL", None, file: false, secret: false,
-        "List everything instead of at most 20 of each kind",
+        "List everything instead of the first few of each kind",
         "";
     PRICE = "price", "AEDILE_PRICE", Some("PRICE"), file: false, secret: false,
         "Monthly storage price, to show costs [default: none]",

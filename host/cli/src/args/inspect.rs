@@ -58,8 +58,8 @@ pub(super) fn runs() -> Command {
     .about("List, show and retry runs, or cancel, resume and repeat requested ones")
     .long_about(
         "List the runs that did work, failed or were requested on any node, newest first. A run has \
-         one entry with its totals, and one more for each failed attempt and each change of leader \
-         or version. The last 1000 entries of each plugin are kept.",
+         one entry with its totals, one more for each failed attempt and each change of leader or \
+         version, and one if it is given up. The last 1000 entries of each plugin are kept.",
     )
     .after_long_help(
         "Examples:\n  \
