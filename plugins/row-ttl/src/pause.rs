@@ -164,7 +164,7 @@ impl<'a> Gate<'a> {
         self.latest.map_or(Answer::True, |(answer, _)| answer)
     }
 
-    /// Whether a pause goes on, and its tick needs nothing but the query.
+    /// Whether a pause continues, and its tick needs nothing but the query.
     pub(crate) fn stays_closed(&mut self, host: &impl Host) -> Result<bool, Error> {
         let Some(pause) = &self.stored else {
             return Ok(false);

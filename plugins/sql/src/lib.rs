@@ -71,7 +71,7 @@ aedile_plugin::export!(SqlJob);
 
 /// Why statements have not succeeded.
 enum Failed {
-    /// The run may go on after this error, if its cause does not persist.
+    /// A SQL error. The run is retried if the error is transient.
     Statement(sql::Error),
     Other(Failure),
 }

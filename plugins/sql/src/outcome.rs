@@ -27,7 +27,7 @@ pub(crate) fn is_rollback_incomplete(error: &Error) -> bool {
     error.code == Some(INCOMPLETE_ROLLBACK)
 }
 
-/// Whether the statement has lacked something that a migration can remove for a moment.
+/// Whether the error is a missing object or privilege, which a migration can cause temporarily.
 pub(crate) fn may_be_migration(error: &Error) -> bool {
     /// A schema, a table, a column, a function, the key of an `ON CONFLICT`, or a privilege.
     const MISSING: [&str; 8] = [

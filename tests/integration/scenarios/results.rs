@@ -325,7 +325,7 @@ fn a_canary_is_not_promoted_by_a_pause() {
 }
 
 #[test]
-fn a_paused_run_goes_on_after_a_restore_and_claims_no_exact_count() {
+fn a_paused_run_continues_after_a_restore_and_claims_no_exact_count() {
     for is_requested in [true, false] {
         let mut cluster = Cluster::stopped(plan(Base));
         let first = cluster.leading("a", "--standalone");

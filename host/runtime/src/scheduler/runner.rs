@@ -206,18 +206,24 @@ impl Runner {
             return tally;
         }
         let due = (run.scheduled_at).filter(|time| *time < self.created.0);
-        let has_begun = scheduled
+        let may_have_begun = scheduled
             .is_some_and(|offer| offer.run.has_begun() || offer.run.may_have_committed)
             || self.requests.serving().iter().any(Pending::has_begun)
             || self.may_be_replay(due);
-        if !has_begun && !(is_first_tick && due.is_some()) {
+        if !may_have_begun && !(is_first_tick && due.is_some()) {
             return RunTally::new(&run.id);
         }
         self.runs.flush().await;
         let recent = self.recent_entries().await.unwrap_or_default();
         let backend = &self.leader.tasks.guards.backend;
         let loss = last_loss(&backend.latest().state, backend.clock.unix());
-        RunTally::resume(&run.id, has_begun, &recent, &self.leader.identity, loss)
+        RunTally::resume(
+            &run.id,
+            may_have_begun,
+            &recent,
+            &self.leader.identity,
+            loss,
+        )
     }
 
     /// Whether the run was `due` or requested before a loss of records, and so may have left no trace.

@@ -28,11 +28,11 @@ impl RunTally {
         }
     }
 
-    /// Takes a run up from its job's `recent` entries, which are newest first. It may have left none,
-    /// although it may have `begun`, and later ones may be lost if they precede a `loss` of records.
+    /// Resumes a run from its job's `recent` entries, which are newest first. The totals are a lower
+    /// bound if it `may_have_begun` but has no entry, or if its last entry precedes a `loss` of records.
     pub(super) fn resume(
         run_id: &str,
-        has_begun: bool,
+        may_have_begun: bool,
         recent: &[RunRecord],
         leader: &LeaderIdentity,
         loss: Option<UnixMillis>,
@@ -43,7 +43,7 @@ impl RunTally {
             .filter(|(_, detail)| detail.run_id.as_deref() == Some(run_id) && detail.ticks > 0)
             .peekable();
         let Some((last, detail)) = entries.peek() else {
-            tally.totals.at_least = has_begun;
+            tally.totals.at_least = may_have_begun;
             return tally;
         };
         if RunOutcome::parse(&last.outcome) == RunOutcome::Done {
