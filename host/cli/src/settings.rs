@@ -101,7 +101,8 @@ settings! {
         scope: Pass,
         "The metadata database, in which the cluster keeps its state",
         "sqlite:PATH, sqlite://PATH, postgres://USER:PASSWORD@HOST:PORT/DATABASE, the same with \
-         mariadb:// or mysql://, or a libpq key=value string. Beside PicoMQ, use the value of \
+         mariadb:// or mysql://, a libpq key=value string, or file:PATH, which contains one of these and \
+         is read again for the login of each connection. Beside PicoMQ, use the value of \
          its --meta-url. Falls back to PICO_META_URL. Pass \
          a password in the environment, not on the command line. It is masked in all output.";
     STORAGE = "storage", "AEDILE_STORAGE", Some("URI"), file: true, secret: true,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_sql::DatabaseUrl;
-use aedile_sql::internal::{login_warning, primary_server};
+use aedile_sql::internal::login_warning;
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -241,13 +241,13 @@ impl Database {
         let unavailable = |error: Error| error.with_kind(ErrorKind::Unavailable);
         let mut connection: Box<dyn Connection> = match url {
             DatabaseUrl::Postgres(url) => {
-                let host = primary_server(url, clock, CONNECT_TIMEOUT / 3).await;
+                let host = url.primary(clock, CONNECT_TIMEOUT / 3).await;
                 let host = host.map_err(Error::connection)?;
                 let opened = Postgres::open(&host, url.search_path(), options, statement_limit);
                 Box::new(opened.await.map_err(unavailable)?)
             }
-            DatabaseUrl::Mariadb(url) => {
-                let opened = Mysql::open(url, options, statement_limit, clock);
+            DatabaseUrl::Mariadb(server) => {
+                let opened = Mysql::open(server, options, statement_limit, clock);
                 Box::new(opened.await.map_err(unavailable)?)
             }
             DatabaseUrl::Sqlite(path) => {

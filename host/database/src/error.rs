@@ -110,6 +110,14 @@ impl Error {
         Self::of_sqlstate("08006", format!("the connection failed: {cause}"))
     }
 
+    pub(crate) fn result_too_large(limit: usize) -> Self {
+        let message = format!(
+            "the result exceeds {limit} bytes; read it in pages with LIMIT, or raise the limit \
+             host-call-bytes"
+        );
+        Self::new(ErrorKind::ResultTooLarge, message)
+    }
+
     pub(crate) fn parameter_count(expected: usize, given: usize) -> Self {
         let message = format!("wrong number of parameters: expected {expected}, got {given}");
         Self::of_sqlstate("07001", message)

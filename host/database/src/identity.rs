@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use aedile_clock::SharedClock;
 use aedile_sql::DatabaseUrl;
-use aedile_sql::internal::primary_server;
 
 use crate::driver::{CONNECT_TIMEOUT, close_in_time};
 use crate::rules::Kind;
@@ -31,10 +30,10 @@ pub struct Address {
 impl Address {
     /// The address in a URL of MySQL or MariaDB that names a database. It needs no connection.
     pub fn of_mysql(url: &DatabaseUrl) -> Option<Self> {
-        let DatabaseUrl::Mariadb(url) = url else {
+        let DatabaseUrl::Mariadb(server) = url else {
             return None;
         };
-        let options = aedile_sql::mariadb::options(url).ok()?;
+        let options = server.address();
         Some(Self {
             host: options.get_host().to_owned(),
             ip: None,
@@ -65,7 +64,7 @@ async fn address(url: &DatabaseUrl, clock: &SharedClock) -> Option<Address> {
     match url {
         DatabaseUrl::Sqlite(_) => None,
         DatabaseUrl::Postgres(url) => {
-            let server = primary_server(url, clock, CONNECT_TIMEOUT).await.ok()?;
+            let server = url.primary(clock, CONNECT_TIMEOUT).await.ok()?;
             Some(Address {
                 socket: server.socket().map(PathBuf::from),
                 host: server.host,

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use aedile_clock::SharedClock;
-use aedile_sql::internal::metadata_server;
-use aedile_sql::{DatabaseUrl, PostgresUrl};
+use aedile_sql::{DatabaseUrl, MysqlServer, PostgresUrl};
 
 use crate::driver::postgres::Postgres;
 use crate::driver::{CONNECT_TIMEOUT, Connection, KEY_TABLE};
@@ -80,8 +79,8 @@ impl Metadata {
                 can_write_postgres(connection, self.locate(url, clock).await?).await?,
                 "CREATE ROLE jobs LOGIN PASSWORD '…'",
             ),
-            (Some(DatabaseUrl::Mariadb(url)), Dialect::Mysql) => (
-                can_write_mysql(connection, url).await?,
+            (Some(DatabaseUrl::Mariadb(server)), Dialect::Mysql) => (
+                can_write_mysql(connection, server).await?,
                 "CREATE USER jobs IDENTIFIED BY '…'",
             ),
             _ => return Ok(()),
@@ -106,7 +105,7 @@ impl Metadata {
             return Ok(location);
         }
         let ask = async {
-            let host = metadata_server(url, clock, CONNECT_TIMEOUT).await;
+            let host = url.locate(clock, CONNECT_TIMEOUT).await;
             let host = host.map_err(Error::connection)?;
             let mut own = Postgres::open(&host, None, &Options::default(), CONNECT_TIMEOUT).await?;
             let system = system_identifier(&mut own).await?;
@@ -178,9 +177,11 @@ async fn can_write_postgres(
 
 /// Goes by the name of the metadata's database, which a replica shares. The catalog lists only the
 /// tables on which the login has some privilege.
-async fn can_write_mysql(connection: &mut dyn Connection, url: &str) -> Result<bool, Error> {
-    let options = aedile_sql::mariadb::options(url).map_err(Error::connection)?;
-    let database = options.get_database().unwrap_or_default();
+async fn can_write_mysql(
+    connection: &mut dyn Connection,
+    server: &MysqlServer,
+) -> Result<bool, Error> {
+    let database = server.address().get_database().unwrap_or_default();
     let list = |catalog: &str, condition: &str| {
         let text = format!(
             "SELECT CAST(table_name AS CHAR) FROM information_schema.{catalog} \

@@ -2,7 +2,7 @@
 
 use jiff::{Timestamp, civil};
 
-use crate::{Dialect, Error, ErrorKind};
+use crate::{Dialect, Error};
 
 /// The size of a value in a plugin's memory, without its text or bytes.
 const VALUE_BYTES: usize = 16;
@@ -220,12 +220,7 @@ impl Collector {
         if self.size.saturating_add(bytes) <= self.limit {
             return Ok(());
         }
-        let message = format!(
-            "the result exceeds {} bytes; read it in pages with LIMIT, or raise the limit \
-             host-call-bytes",
-            self.limit
-        );
-        Err(Error::new(ErrorKind::ResultTooLarge, message))
+        Err(Error::result_too_large(self.limit))
     }
 
     fn charge(&mut self, bytes: usize) -> Result<(), Error> {

@@ -16,7 +16,7 @@ pub enum LeaseError {
         /// The URL, with its password redacted.
         url: String,
         /// What is wrong with it.
-        reason: &'static str,
+        reason: String,
     },
     /// The database driver refuses the URL.
     #[error("the database URL {url} cannot be used")]

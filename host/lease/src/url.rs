@@ -7,9 +7,12 @@ use crate::LeaseError;
 
 pub(crate) fn parse(text: &str) -> Result<DatabaseUrl, LeaseError> {
     let url = mask(text);
-    text.parse().map_err(|error| match error {
-        UrlError::Form(reason) => LeaseError::Url { url, reason },
+    DatabaseUrl::of_metadata(text).map_err(|error| match error {
         UrlError::Driver(source) => LeaseError::Driver { url, source },
+        other => LeaseError::Url {
+            url,
+            reason: other.to_string(),
+        },
     })
 }
 

@@ -21,7 +21,7 @@ pub enum Backend {
 }
 
 /// The metadata database: `sqlite:PATH`, `sqlite://PATH`, `postgres://…`,
-/// `mariadb://…`, `mysql://…`, or a libpq `key=value` string.
+/// `mariadb://…`, `mysql://…`, a libpq `key=value` string, or `file:PATH`, which contains one of these.
 ///
 /// Its display never shows a password.
 #[derive(Clone)]
@@ -92,7 +92,7 @@ impl FromStr for MetaUrl {
     type Err = LogError;
 
     fn from_str(url: &str) -> Result<Self, LogError> {
-        DatabaseUrl::from_str(url)
+        DatabaseUrl::of_metadata(url)
             .map(Self::new)
             .map_err(|error| LogError::Url {
                 url: aedile_sql::mask(url),

@@ -4,9 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use sqlx::mysql::MySqlConnectOptions;
-
-use crate::{PostgresUrl, dsn, mask};
+use crate::parameters::Query;
+use crate::{MysqlServer, PostgresUrl, dsn, mask};
 
 /// A parsed database address. `Display` and `Debug` hide its password.
 #[derive(Clone)]
@@ -15,8 +14,8 @@ pub enum DatabaseUrl {
     Sqlite(PathBuf),
     /// One or more PostgreSQL servers.
     Postgres(PostgresUrl),
-    /// The URL of a MariaDB or MySQL server.
-    Mariadb(String),
+    /// A MariaDB or MySQL server.
+    Mariadb(Box<MysqlServer>),
 }
 
 /// Why an address is invalid. It never contains a password.
@@ -25,9 +24,18 @@ pub enum UrlError {
     /// It has none of the accepted forms.
     #[error("{0}")]
     Form(&'static str),
+    /// One of its settings cannot be used.
+    #[error("{0}")]
+    Setting(String),
     /// The driver rejects part of it.
     #[error(transparent)]
     Driver(#[from] sqlx::Error),
+}
+
+impl UrlError {
+    pub(crate) fn invalid(cause: impl Into<sqlx::error::BoxDynError>) -> Self {
+        sqlx::Error::Configuration(cause.into()).into()
+    }
 }
 
 impl DatabaseUrl {
@@ -40,7 +48,7 @@ impl DatabaseUrl {
             }
             Self::Sqlite(path) => format!("sqlite:{}", path.display()),
             Self::Postgres(url) => url.0.text.clone(),
-            Self::Mariadb(url) => url.clone(),
+            Self::Mariadb(server) => server.expose().to_owned(),
         }
     }
 
@@ -74,14 +82,15 @@ impl FromStr for DatabaseUrl {
         // SQLAlchemy appends the name of its driver.
         let parsed = match scheme.split_once('+').map_or(scheme, |(name, _)| name) {
             name @ ("postgres" | "postgresql") => postgres(&format!("{name}://{rest}")),
-            "postgis" | "jdbc:postgresql" => postgres(&format!("postgresql://{rest}")),
+            "postgis" => postgres(&format!("postgresql://{rest}")),
+            "jdbc:postgresql" => postgres(&of_jdbc(rest)),
             name @ ("mysql" | "mariadb") => mariadb(name, rest),
             "mysql2" | "trilogy" => mariadb("mysql", rest),
             _ => Err(UrlError::Form(expected_form(text))),
         };
         parsed.map_err(|error| match error {
-            // The driver quotes the value that it rejects.
-            UrlError::Driver(_) if mask::has_stray_secret(text) => UrlError::Form(
+            // These quote what they reject.
+            UrlError::Driver(_) | UrlError::Setting(_) if mask::has_stray_secret(text) => UrlError::Form(
                 "if the password holds a `?`, `/` or `@`, write %3F, %2F or %40; separate parameters with `&`",
             ),
             other => other,
@@ -94,7 +103,7 @@ pub fn url_warnings(url: &DatabaseUrl) -> Vec<String> {
     match url {
         DatabaseUrl::Sqlite(_) => Vec::new(),
         DatabaseUrl::Postgres(url) => url.warnings().to_vec(),
-        DatabaseUrl::Mariadb(url) => crate::mariadb::warnings(url),
+        DatabaseUrl::Mariadb(server) => crate::mariadb::warnings(server.expose()),
     }
 }
 
@@ -123,6 +132,16 @@ fn expected_form(text: &str) -> &'static str {
     }
 }
 
+/// To JDBC, `ssl=true` means more than it does to libpq, unless there is an `sslmode`.
+fn of_jdbc(rest: &str) -> String {
+    let url = format!("postgresql://{rest}");
+    let (_, query) = Query::split(&url);
+    match (query.get(&["ssl"]), query.get(&["sslmode"])) {
+        (Some("true"), mode) => format!("{url}&sslmode={}", mode.unwrap_or("verify-full")),
+        _ => url,
+    }
+}
+
 fn postgres(url: &str) -> Result<DatabaseUrl, UrlError> {
     PostgresUrl::parse(url).map(DatabaseUrl::Postgres)
 }
@@ -137,8 +156,9 @@ fn mariadb(scheme: &str, rest: &str) -> Result<DatabaseUrl, UrlError> {
     } else {
         format!("{scheme}://{rest}")
     };
-    match MySqlConnectOptions::from_str(&url)?.get_database() {
-        Some(_) => Ok(DatabaseUrl::Mariadb(url)),
+    let server = MysqlServer::parse(&url)?;
+    match server.address().get_database() {
+        Some(_) => Ok(DatabaseUrl::Mariadb(Box::new(server))),
         None => Err(UrlError::Form(
             "the database is missing: mariadb://user@host:port/database",
         )),
@@ -167,6 +187,10 @@ mod tests {
             ("postgresql+psycopg2://u@h/d", "postgresql://u@h/d"),
             ("postgis://u@h/d", "postgresql://u@h/d"),
             ("jdbc:postgresql://h/d?user=u", "postgresql://h/d?user=u"),
+            (
+                "jdbc:postgresql://h/d?ssl=true",
+                "postgresql://h/d?ssl=true&sslmode=verify-full",
+            ),
             ("mysql2://u@h/d", "mysql://u@h/d"),
             (
                 "mysql+pymysql://u:p@/d?unix_socket=/s",

@@ -39,7 +39,10 @@ pub(crate) fn to_url(text: &str) -> Result<String, &'static str> {
         if !value.is_empty() {
             pairs.push(format!(
                 "{key}={}",
-                value.replace("%2C", ",").replace("%2F", "/")
+                value
+                    .replace('+', "%20")
+                    .replace("%2C", ",")
+                    .replace("%2F", "/")
             ));
         }
         rest = after.trim_start();
@@ -92,9 +95,9 @@ mod tests {
         let url = to_url(r" host = /run/pg user='' password='a \'b\\&@' dbname=x\ y ");
         assert_eq!(
             url.unwrap(),
-            "postgres:///?host=/run/pg&password=a+%27b%5C%26%40&dbname=x+y"
+            "postgres:///?host=/run/pg&password=a%20%27b%5C%26%40&dbname=x%20y"
         );
-        for invalid in ["host=", "host='a", "host=a b", "hots=a", "service=prod"] {
+        for invalid in ["host=", "host='a", "host=a b", "hots=a"] {
             assert!(to_url(invalid).is_err(), "{invalid}");
         }
     }

@@ -1,9 +1,9 @@
-//! Database URLs, connect options and SQL literals, shared by Aedile's log and lease clients
-//! so that both reach the same tables in the same way.
+//! Database URLs, connections and SQL literals, shared by Aedile's log, lease and jobs, so that all
+//! reach a server in the same way.
 //!
 //! - [`DatabaseUrl`] parses the formats that `--meta-url` accepts.
 //! - [`mask()`] redacts the secrets in any URL, valid or not.
-//! - [`PostgresUrl::locate`], [`mariadb::options`] and [`sqlite`] build connect options.
+//! - [`PostgresServer`] and [`MysqlServer`] connect, and [`sqlite`] builds connect options.
 //! - [`Syntax`] encodes a [`Literal`] for queries that cannot bind parameters.
 //! - [`Privileges`] checks a role's privileges without writing.
 //!
@@ -16,30 +16,31 @@
 //! ```
 
 mod address;
+mod bridge;
 mod dsn;
 mod exposure;
 mod literal;
-mod locate;
+mod login_file;
 pub mod mariadb;
 mod mask;
-mod mysql_session;
 mod names;
 mod parameters;
-mod pgpass;
 mod postgres;
 mod privileges;
 mod redact;
 mod remedy;
 mod script;
-mod server;
 pub mod sqlite;
 mod tls;
+mod transport;
 
 pub use address::{DatabaseUrl, UrlError};
 pub use dsn::passwords;
 pub use literal::{Literal, Syntax, substitute};
+pub use mariadb::server::MysqlServer;
 pub use mask::mask;
 pub use postgres::PostgresUrl;
+pub use postgres::server::PostgresServer;
 pub use privileges::{Privilege, Privileges};
 
 /// Shared between Aedile's crates. Not a stable interface.
@@ -47,15 +48,17 @@ pub use privileges::{Privilege, Privileges};
 pub mod internal {
     pub use crate::address::url_warnings;
     pub use crate::exposure::{Grantee, TableAccess};
-    pub use crate::locate::{metadata_server, primary_server};
-    pub use crate::mysql_session::{MysqlSession, login_warning};
+    pub use crate::mariadb::packet::RowLimit;
+    pub use crate::mariadb::session::{MysqlSession, login_warning};
     pub use crate::names::{
         FormerFile, PostgresSession, former_sqlite_file, mariadb_name, postgres_names, sqlite_names,
     };
+    pub use crate::postgres::login::Login;
     pub use crate::postgres::named_schema;
+    pub use crate::postgres::route::Route;
     pub use crate::privileges::other_roles;
     pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
     pub use crate::remedy::with_remedy;
     pub use crate::script::run_sqlite_script;
-    pub use crate::server::{Pem, PostgresServer, Tls};
+    pub use crate::transport::Socket;
 }

@@ -14,11 +14,12 @@ pub fn mask(text: &str) -> String {
     let (base, query) = text.split_once('?').unwrap_or((text, ""));
     // An `@` in the query may end a password with an unencoded `?`.
     let spilled = query.contains('@');
-    let mut shown = if base.starts_with("sqlite:") {
-        base.to_owned()
-    } else {
-        mask_base(base, spilled)
-    };
+    let mut shown =
+        if base.starts_with("sqlite:") || (base.starts_with("file:") && !base.contains('@')) {
+            base.to_owned()
+        } else {
+            mask_base(base, spilled)
+        };
     if spilled || (!query.is_empty() && dsn::passwords(base).next().is_some()) {
         shown += "?***";
     } else if !query.is_empty() {

@@ -8,8 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use sqlx::mysql::MySqlConnectOptions;
 
-use crate::PostgresUrl;
-use crate::server::PostgresServer;
+use crate::{PostgresServer, PostgresUrl};
 
 /// Shared by all containers of a machine, until it restarts.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

@@ -1,11 +1,14 @@
 //! Connection parameters and their names.
 
-use url::form_urlencoded;
+use percent_encoding::percent_decode_str;
 
-use crate::mask;
+use crate::{UrlError, mariadb, mask, postgres};
 
-/// PostgreSQL parameters that the driver implements.
-const DRIVER: &[&str] = &[
+/// Names the file from which a metadata URL was read.
+pub(crate) const LOGIN_FILE: &str = "login-file";
+
+/// PostgreSQL parameters that select the server and the session.
+const SERVER: &[&str] = &[
     "application_name",
     "dbname",
     "host",
@@ -13,72 +16,65 @@ const DRIVER: &[&str] = &[
     "options",
     "password",
     "port",
-    "ssl-ca",
-    "ssl-cert",
-    "ssl-key",
-    "ssl-mode",
-    "ssl-root-cert",
-    "sslcert",
-    "sslkey",
-    "sslmode",
-    "sslrootcert",
     "statement-cache-capacity",
     "user",
+    LOGIN_FILE,
 ];
 
-/// MariaDB and MySQL parameters that the driver reads. It skips others without a word.
-pub(crate) const MARIADB: &[&str] = &[
+/// The same for MariaDB and MySQL.
+const MARIADB_SERVER: &[&str] = &[
     "charset",
     "collation",
     "socket",
-    "ssl-ca",
-    "ssl-cert",
-    "ssl-key",
-    "ssl-mode",
-    "sslca",
-    "sslcert",
-    "sslkey",
-    "sslmode",
     "statement-cache-capacity",
     "time-zone",
     "timezone",
-    "tls-sni-servername",
+    LOGIN_FILE,
 ];
 
 /// How various clients name the schema.
 pub(crate) const SCHEMA: &[&str] = &["search_path", "currentSchema", "schema"];
 
-/// Parameters of libpq that do not change which database is reached.
+/// Parameters of libpq that are ignored. None of them demands anything of a server.
 const TUNING: &[&str] = &[
-    "channel_binding",
     "client_encoding",
     "connect_timeout",
     "fallback_application_name",
-    "gssencmode",
     "keepalives",
     "keepalives_count",
     "keepalives_idle",
     "keepalives_interval",
     "load_balance_hosts",
     "passfile",
-    "require_auth",
-    "ssl_max_protocol_version",
-    "ssl_min_protocol_version",
     "sslcompression",
-    "sslcrl",
-    "sslnegotiation",
     "sslpassword",
-    "sslsni",
     "target_session_attrs",
     "tcp_user_timeout",
 ];
 
-pub(crate) fn is_for_driver(key: &str) -> bool {
-    DRIVER.contains(&key) || key.starts_with("options[")
+/// The parameters that have an effect on MariaDB and MySQL.
+pub(crate) fn of_mariadb() -> impl Iterator<Item = &'static str> {
+    MARIADB_SERVER
+        .iter()
+        .copied()
+        .chain(mariadb::security::parameters())
 }
 
+/// The parameters of PostgreSQL, with an effect or without.
+pub(crate) fn of_postgres() -> impl Iterator<Item = &'static str> {
+    [SERVER, postgres::security::PARAMETERS, SCHEMA, TUNING]
+        .into_iter()
+        .flatten()
+        .copied()
+}
+
+/// Whether this is one of [`of_postgres`], or a setting of the server.
 pub(crate) fn is_known(key: &str) -> bool {
-    is_for_driver(key) || SCHEMA.contains(&key) || TUNING.contains(&key)
+    of_postgres().any(|known| known == key) || key.starts_with("options[")
+}
+
+pub(crate) fn is_ignored(key: &str) -> bool {
+    !is_known(key) || TUNING.contains(&key)
 }
 
 /// Whether the value of this parameter may be a secret.
@@ -91,10 +87,43 @@ pub(crate) fn is_secret(key: &str) -> bool {
 
 /// Whether another client may take this parameter for a demand for TLS.
 fn is_about_tls(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    ["ssl", "tls", "cert", "encrypt", "channel_binding"]
-        .iter()
-        .any(|word| key.contains(word))
+    const WORDS: [&str; 11] = [
+        "ssl",
+        "tls",
+        "cert",
+        "encrypt",
+        "channelbinding",
+        "requireauth",
+        "secure",
+        "verify",
+        "truststore",
+        "keystore",
+        "unauthorized",
+    ];
+    let letters = letters(key);
+    let is_setting = key.starts_with("options[");
+    !is_setting && (letters == "ca" || WORDS.iter().any(|word| letters.contains(word)))
+}
+
+/// What the spellings of one name have in common.
+fn letters(key: &str) -> String {
+    key.to_ascii_lowercase()
+        .replace(|c: char| !c.is_ascii_alphabetic(), "")
+}
+
+/// Whether another client may take this value as a refusal of TLS, or of its checks.
+pub(crate) fn means_no(value: &str) -> bool {
+    let words = [
+        "false",
+        "0",
+        "no",
+        "off",
+        "none",
+        "disable",
+        "disabled",
+        "skip-verify",
+    ];
+    words.iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
 /// Decoded query parameters.
@@ -105,8 +134,8 @@ impl Query {
     pub(crate) fn split(url: &str) -> (&str, Self) {
         let url = url.split('#').next().unwrap_or_default().trim_end();
         let (base, query) = url.split_once('?').unwrap_or((url, ""));
-        let pairs = form_urlencoded::parse(query.as_bytes()).into_owned();
-        (base, Self(pairs.collect()))
+        let pairs = query.split('&').filter(|pair| !pair.is_empty());
+        (base, Self(pairs.map(decode_pair).collect()))
     }
 
     /// The last value under any of these names.
@@ -118,31 +147,63 @@ impl Query {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// One warning per parameter that has no effect.
-    pub(crate) fn ignored(
+    /// Each parameter, with its name in quotes unless that may be the rest of a password that was not
+    /// encoded.
+    fn named(&self, url: &str) -> impl Iterator<Item = (&str, &str, Option<String>)> {
+        let mut after_secret = mask::has_stray_secret(url);
+        self.0.iter().map(move |(key, value)| {
+            after_secret |= is_secret(key);
+            let name = (!after_secret || is_known(key)).then(|| format!("`{key}`"));
+            (key.as_str(), value.as_str(), name)
+        })
+    }
+
+    /// Refuses a parameter about TLS that is not `known`. `advice` gets its value.
+    pub(crate) fn refuse_unknown_tls(
         &self,
         url: &str,
-        is_used: impl Fn(&str, &str) -> bool,
-        tls_advice: &str,
-    ) -> Vec<String> {
-        // An unknown key may be the rest of a password that was not encoded.
-        let mut after_secret = mask::has_stray_secret(url);
-        let mut warnings = Vec::new();
-        for (key, value) in &self.0 {
-            after_secret |= is_secret(key);
-            if is_used(key, value) {
-                continue;
-            }
-            let mut warning = if after_secret && !is_known(key) {
-                "an unknown connection parameter is ignored".to_owned()
-            } else {
-                format!("the connection parameter `{key}` is not supported and is ignored")
-            };
-            if is_about_tls(key) {
-                warning = format!("{warning}; {tls_advice}");
-            }
-            warnings.push(warning);
-        }
-        warnings
+        known: &[&str],
+        advice: fn(&str) -> &'static str,
+    ) -> Result<(), UrlError> {
+        let mut all = self.named(url);
+        let unknown = all.find(|(key, ..)| is_about_tls(key) && !known.contains(key));
+        let Some((key, value, name)) = unknown else {
+            return Ok(());
+        };
+        let advice = match known.iter().find(|known| letters(known) == letters(key)) {
+            Some(spelling) => format!("write `{spelling}`"),
+            None => advice(value).to_owned(),
+        };
+        let name = name.unwrap_or_else(|| "about TLS".to_owned());
+        Err(UrlError::Setting(format!(
+            "the parameter {name} is not supported; {advice}"
+        )))
     }
+
+    /// One warning per parameter that has no effect.
+    pub(crate) fn ignored(&self, url: &str, is_used: impl Fn(&str, &str) -> bool) -> Vec<String> {
+        let unused = self
+            .named(url)
+            .filter(|(key, value, _)| !is_used(key, value));
+        let warning = |(_, _, name): (_, _, Option<String>)| match name {
+            Some(name) => {
+                format!("the connection parameter {name} is not supported and is ignored")
+            }
+            None => "an unknown connection parameter is ignored".to_owned(),
+        };
+        unused.map(warning).collect()
+    }
+}
+
+/// Many libraries write a space as `+`. In a login it is a plus, as it is to libpq.
+fn decode_pair(pair: &str) -> (String, String) {
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+    let key = decode(key);
+    let value = if matches!(&*key, "user" | "password") {
+        decode(value)
+    } else {
+        decode(&value.replace('+', " "))
+    };
+    (key, value)
 }

@@ -4,15 +4,13 @@ use std::fmt;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
+use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
-use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqlSafeStr as _,
-};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, SqlSafeStr as _};
 
 use crate::exposure::{self, Grantee, TableAccess};
-use crate::locate::within;
 use crate::mariadb::error_number;
+use crate::postgres::locate::within;
 use crate::{DatabaseUrl, Literal, Syntax};
 
 /// The time limit for connecting and for each test.
@@ -65,14 +63,13 @@ impl Privileges {
         let connection = match url {
             DatabaseUrl::Sqlite(_) => return Ok(None),
             DatabaseUrl::Postgres(url) => {
-                let options = url.locate(clock, LIMIT).await?;
-                Connection::Postgres(within(clock, LIMIT, options.connect()).await?)
+                let server = url.locate(clock, LIMIT).await?;
+                Connection::Postgres(within(clock, LIMIT, server.connect()).await?)
             }
-            DatabaseUrl::Mariadb(url) => {
-                let options = url
-                    .parse::<MySqlConnectOptions>()?
-                    .disable_statement_logging();
-                Connection::Mariadb(within(clock, LIMIT, options.connect()).await?)
+            DatabaseUrl::Mariadb(server) => {
+                let mut connection = within(clock, LIMIT, server.connect()).await?;
+                within(clock, LIMIT, connection.execute("SET NAMES utf8mb4")).await?;
+                Connection::Mariadb(connection)
             }
         };
         Ok(Some(Self {

@@ -6,7 +6,7 @@ use rustls::crypto::CryptoProvider;
 /// The cryptography of every client.
 #[expect(
     deprecated,
-    reason = "it lacks post-quantum key exchange, but sqlx and object_store link ring too"
+    reason = "it lacks post-quantum key exchange, but object_store and x509-parser link ring too"
 )]
 pub fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
@@ -36,6 +36,8 @@ pub enum CertificateFault {
     Expired,
     /// Its validity has not begun.
     NotYetValid,
+    /// It is revoked, or no current revocation list covers it.
+    Revocation,
     /// Any other reason.
     Other,
 }
@@ -53,6 +55,8 @@ impl CertificateFault {
             ("UnsupportedSignature", CertificateFault::BadSignature),
             ("not valid for name", CertificateFault::WrongName),
             ("NotValidForName", CertificateFault::WrongName),
+            ("Revoked", CertificateFault::Revocation),
+            ("Revocation", CertificateFault::Revocation),
             ("certificate expired", CertificateFault::Expired),
             ("Expired", CertificateFault::Expired),
             ("not valid yet", CertificateFault::NotYetValid),
@@ -97,6 +101,8 @@ mod tests {
             (expired, F::Expired),
             (E::NotValidYet, F::NotYetValid),
             (early, F::NotYetValid),
+            (E::Revoked, F::Revocation),
+            (E::ExpiredRevocationList, F::Revocation),
             (E::InvalidPurpose, F::Other),
         ] {
             let text = format!("cannot connect: {}", rustls::Error::from(error));

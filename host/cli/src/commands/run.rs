@@ -84,13 +84,14 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
     let mut reloaded = None;
     loop {
         let config = reloaded.as_ref().unwrap_or(config);
+        let logins = |of: &Config| Some((of.meta_url().ok()?.expose(), of.storage().ok()?));
+        let used = logins(config);
         let error = match serve(config, leaf, &stop, &mut supervision).await? {
             End::Finished(exit) => return Ok(exit),
             End::LoginRefused(error) => error,
         };
-        let logins = |of: &Config| Some((of.meta_url().ok()?.expose(), of.storage().ok()?));
         match Config::load(leaf) {
-            Ok(new) if logins(&new) != logins(config) && !stop.is_cancelled() => {
+            Ok(new) if logins(&new) != used && !stop.is_cancelled() => {
                 tracing::warn!(%error, "restarting, because the configured credentials have changed");
                 reloaded = Some(new);
             }

@@ -42,10 +42,7 @@ impl Config {
                 place: SECTION.place(name, key, source),
                 reason,
             };
-            let text = match text.strip_prefix("file:") {
-                Some(file) => format!("file:{}", path::expand_home(file).map_err(invalid)?),
-                None => text.clone(),
-            };
+            let text = path::expand_file(text).map_err(invalid)?;
             entry = entry.with(key, &text).map_err(reason_of).map_err(invalid)?;
         }
         Ok(entry.with_variables(&self.variables.0))

@@ -271,10 +271,13 @@ impl Config {
 
     /// The metadata database.
     pub(crate) fn meta_url(&self) -> Result<MetaUrl, ConfigError> {
-        let text = self.required(settings::META_URL)?;
-        text.parse().map_err(|error: aedile_log::LogError| {
-            self.invalid(settings::META_URL, error.to_string())
-        })
+        let invalid = |reason| self.invalid(settings::META_URL, reason);
+        let text = path::expand_file(self.required(settings::META_URL)?).map_err(invalid)?;
+        let url = text
+            .parse::<MetaUrl>()
+            .map_err(|error| invalid(error.to_string()))?;
+        secrets::register_url(&url.expose());
+        Ok(url)
     }
 
     /// The object storage.

@@ -25,6 +25,14 @@ pub(super) fn expand_home(text: &str) -> Result<String, String> {
     expand(text, std::env::var("HOME").ok().as_deref())
 }
 
+/// Does the same for the path of a `file:PATH`, and leaves any other value alone.
+pub(super) fn expand_file(text: &str) -> Result<String, String> {
+    match text.strip_prefix("file:") {
+        Some(path) => Ok(format!("file:{}", expand_home(path)?)),
+        None => Ok(text.to_owned()),
+    }
+}
+
 fn expand(text: &str, home: Option<&str>) -> Result<String, String> {
     let (first, rest) = text.split_at(text.find('/').unwrap_or(text.len()));
     if !["~", "$HOME", "${HOME}"].contains(&first) {

@@ -4,10 +4,10 @@
 //! Each statement autocommits, so a failure never leaves a transaction open.
 
 use aedile_sql::internal::with_remedy;
-use aedile_sql::{Syntax, mariadb};
+use aedile_sql::{MysqlServer, Syntax, mariadb};
 use async_trait::async_trait;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlRow};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Row as _};
+use sqlx::mysql::{MySqlConnection, MySqlRow};
+use sqlx::{AssertSqlSafe, Row as _};
 
 use super::batch::BatchBuilder;
 use super::statements::{Dialect, Lease, Statements, render};
@@ -28,7 +28,7 @@ const DIALECT: Dialect = Dialect {
 
 /// A MariaDB or MySQL server.
 pub(super) struct Mariadb {
-    options: MySqlConnectOptions,
+    server: MysqlServer,
     lease: Lease,
 }
 
@@ -41,9 +41,8 @@ struct MariadbSession {
 }
 
 impl Mariadb {
-    pub(super) fn new(url: &str, lease: Lease) -> Result<Self, sqlx::Error> {
-        let options = mariadb::options(url)?;
-        Ok(Self { options, lease })
+    pub(super) fn new(server: MysqlServer, lease: Lease) -> Self {
+        Self { server, lease }
     }
 
     /// Session settings that override the server's defaults. Timeouts are shorter than an
@@ -65,7 +64,7 @@ impl Mariadb {
 #[async_trait]
 impl Connector for Mariadb {
     async fn connect(&self) -> Result<Box<dyn Session>, StoreError> {
-        let connection = self.options.connect().await.map_err(classify)?;
+        let connection = self.server.connect().await.map_err(classify)?;
         let mut statements = Statements::new(&self.lease.name, &DIALECT);
         // Privileged users can write to a replica, so updates must check `read_only` too.
         for statement in [

@@ -20,7 +20,7 @@ use aedile_sql::DatabaseUrl;
 use async_trait::async_trait;
 
 use crate::protocol::{Reply, Request, Row};
-use crate::url::{self, mask};
+use crate::url;
 use crate::{LeaseError, LeaseOptions};
 
 /// Makes connections.
@@ -109,19 +109,13 @@ pub(crate) fn connector(
     match url::parse(&options.url)? {
         DatabaseUrl::Sqlite(path) => Ok(Box::new(sqlite::Sqlite::new(path, lease))),
         DatabaseUrl::Postgres(url) => Ok(resuming(Arc::new(postgres::Postgres::new(url, lease)))),
-        DatabaseUrl::Mariadb(url) => match mariadb::Mariadb::new(&url, lease) {
-            Ok(mariadb) => {
-                tracing::info!(
-                    interval = ?options.interval,
-                    "MariaDB and MySQL have no notifications; polling for lease releases"
-                );
-                Ok(resuming(Arc::new(mariadb)))
-            }
-            Err(source) => Err(LeaseError::Driver {
-                url: mask(&url),
-                source,
-            }),
-        },
+        DatabaseUrl::Mariadb(server) => {
+            tracing::info!(
+                interval = ?options.interval,
+                "MariaDB and MySQL have no notifications; polling for lease releases"
+            );
+            Ok(resuming(Arc::new(mariadb::Mariadb::new(*server, lease))))
+        }
     }
 }
 

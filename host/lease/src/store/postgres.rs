@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_sql::internal::with_remedy;
-use aedile_sql::{PostgresUrl, Syntax};
+use aedile_sql::{PostgresServer, PostgresUrl, Syntax};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
-use sqlx::{Acquire as _, AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
+use sqlx::{Acquire as _, AssertSqlSafe, Connection as _, Row as _};
 
 use super::batch::BatchBuilder;
 use super::resuming::LOGIN_LIMIT;
@@ -56,27 +56,39 @@ impl Postgres {
         Self { url, lease, clock }
     }
 
-    /// The options for the current primary. A silent host is passed over within half an attempt,
-    /// unless no other will do.
-    async fn options(&self) -> Result<PgConnectOptions, sqlx::Error> {
+    /// The current primary. A silent host is passed over within half an attempt, unless no other
+    /// will do.
+    async fn server(&self) -> Result<PostgresServer, sqlx::Error> {
         let (clock, brief) = (&self.clock, self.lease.timeout / 2);
         let started = clock.boot();
-        let options = match self.url.locate(clock, brief).await {
+        let mut server = match self.url.locate(clock, brief).await {
             Err(sqlx::Error::Io(_)) if clock.boot().since(started) >= brief => {
                 self.url.locate(clock, LOGIN_LIMIT / 3).await?
             }
             located => located?,
         };
-        Ok(match options.get_application_name() {
-            Some(_) => options,
-            None => options.application_name("aedile lease"),
-        })
+        server
+            .application_name
+            .get_or_insert_with(|| "aedile lease".to_owned());
+        Ok(server)
     }
 
     /// Opens a listener. Its pool retries and then reports only a timeout, so a direct
     /// connection is attempted to find the cause.
     async fn listener(&self) -> Result<PgListener, StoreError> {
-        let options = self.options().await.map_err(classify)?;
+        let server = self.server().await.map_err(classify)?;
+        let diagnosis = async {
+            self.clock.sleep(self.lease.timeout / 2).await;
+            server.connect().await?.close().await
+        };
+        tokio::select! {
+            biased;
+            listener = server.connect_with(|options| self.listen(options)) => listener.map_err(classify),
+            Err(error) = diagnosis => Err(classify(error)),
+        }
+    }
+
+    async fn listen(&self, options: PgConnectOptions) -> Result<PgListener, sqlx::Error> {
         let pool = PgPoolOptions::new()
             .max_connections(1)
             .acquire_timeout(LOGIN_LIMIT.max(self.lease.timeout))
@@ -85,15 +97,10 @@ impl Postgres {
             .max_lifetime(None)
             .test_before_acquire(false)
             .connect_lazy_with(options.clone());
-        let diagnosis = async {
-            self.clock.sleep(self.lease.timeout / 2).await;
-            options.connect().await?.close().await
-        };
-        tokio::select! {
-            biased;
-            listener = PgListener::connect_with(&pool) => listener.map_err(classify),
-            Err(error) = diagnosis => Err(classify(error)),
-        }
+        let listener = PgListener::connect_with(&pool).await?;
+        // The options expire now, so an attempt of the listener to reconnect must fail.
+        pool.set_connect_options(options.socket("/dev/null"));
+        Ok(listener)
     }
 }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_sql::{DatabaseUrl, PostgresUrl};
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
 use sqlx::sqlite::SqliteConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _};
 
-use crate::url::Backend;
 use crate::{LogError, LogOptions, MetaUrl};
 
 /// A direct database connection for baseline measurements.
@@ -49,28 +49,14 @@ impl RawConnection {
     /// # Errors
     /// The database is unreachable or rejects the login.
     pub async fn connect(url: &MetaUrl) -> Result<Self, LogError> {
-        let text = url.expose();
-        let connection = match url.path() {
-            Some(path) => {
-                // As durable as the log's own connections.
+        let connection = match url.address() {
+            // As durable as the log's own connections.
+            DatabaseUrl::Sqlite(path) => {
                 let options = aedile_sql::sqlite::writable(path);
-                SqliteConnection::connect_with(&options)
-                    .await
-                    .map(Connection::Sqlite)
+                options.connect().await.map(Connection::Sqlite)
             }
-            None if url.backend() == Backend::Mariadb => {
-                connect_mariadb(&text).await.map(Connection::Mariadb)
-            }
-            None => {
-                let clock: SharedClock = Arc::new(SystemClock);
-                let limit = LogOptions::default().connect_timeout;
-                match url.postgres()?.locate(&clock, limit).await {
-                    Ok(options) => PgConnection::connect_with(&options)
-                        .await
-                        .map(Connection::Postgres),
-                    Err(error) => Err(error),
-                }
-            }
+            DatabaseUrl::Mariadb(server) => server.connect().await.map(Connection::Mariadb),
+            DatabaseUrl::Postgres(url) => connect_postgres(url).await.map(Connection::Postgres),
         };
         let url = url.to_string();
         match connection {
@@ -132,9 +118,12 @@ impl RawConnection {
     }
 }
 
-async fn connect_mariadb(url: &str) -> Result<MySqlConnection, sqlx::Error> {
-    let options: sqlx::mysql::MySqlConnectOptions = url.parse()?;
-    options.disable_statement_logging().connect().await
+async fn connect_postgres(url: &PostgresUrl) -> Result<PgConnection, sqlx::Error> {
+    let clock: SharedClock = Arc::new(SystemClock);
+    let server = url
+        .locate(&clock, LogOptions::default().connect_timeout)
+        .await?;
+    server.connect().await
 }
 
 fn refused(url: &str, error: &sqlx::Error) -> LogError {

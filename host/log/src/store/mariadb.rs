@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_sql::internal::mariadb_name;
-use aedile_sql::{Literal, Syntax, mariadb};
+use aedile_sql::{Literal, MysqlServer, Syntax, mariadb};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnection, MySqlQueryResult, MySqlRow};
 use sqlx::{AssertSqlSafe, FromRow, Row as _};
 
 use super::common::{APPEND, Client, Dialect};
-use super::pool::{Pool, ReadOnlyServer, Session, run_idempotent, run_once};
+use super::pool::{Connecting, Pool, ReadOnlyServer, Session, run_idempotent, run_once};
 use super::position::{ALLOWED, Claim, declined, next_index_sql};
 use super::{Access, Append, AppendError, Bounds, Location, Timeouts, fault, rows, to_column};
 use crate::excerpt::Excerpt;
@@ -40,29 +40,32 @@ pub(super) struct Mariadb {
 impl Mariadb {
     pub(super) async fn connect(
         url: &MetaUrl,
+        server: &MysqlServer,
         access: Access,
         options: &LogOptions,
         clock: &SharedClock,
     ) -> Result<Self, LogError> {
         let shown = url.to_string();
         let timeouts = Timeouts::of(options);
-        let connect = mariadb::options(&url.expose()).map_err(|error| LogError::Url {
-            url: shown.clone(),
-            reason: error.to_string(),
-        })?;
-        let location = Location::at(vec![mariadb_name(&connect)]);
+        let location = Location::at(vec![mariadb_name(server.address())]);
+        let server = server.clone();
         let session_setup = session_setup(access, options.statement_timeout, timeouts.snapshot);
-        let pool = Pool::<sqlx::MySql>::new(connect, clock, options.connect_timeout, &shown)
-            .after_connect(move |connection| {
-                let session_setup = sqlx::raw_sql(AssertSqlSafe(session_setup.clone()));
-                Box::pin(async move {
-                    let row = session_setup.fetch_one(connection).await?;
-                    if access == Access::Write && row.try_get(0)? {
-                        return Err(ReadOnlyServer.into());
-                    }
-                    Ok(Session::Own)
-                })
-            });
+        let connect = move |_| -> Connecting<sqlx::MySql> {
+            let server = server.clone();
+            Box::pin(async move { server.connect().await })
+        };
+        let pool =
+            Pool::<sqlx::MySql>::new(Box::new(connect), clock, options.connect_timeout, &shown)
+                .after_connect(move |connection| {
+                    let session_setup = sqlx::raw_sql(AssertSqlSafe(session_setup.clone()));
+                    Box::pin(async move {
+                        let row = session_setup.fetch_one(connection).await?;
+                        if access == Access::Write && row.try_get(0)? {
+                            return Err(ReadOnlyServer.into());
+                        }
+                        Ok(Session::Own)
+                    })
+                });
         // Connect eagerly, to report a wrong address immediately.
         pool.checkout().await?.release();
         Ok(Self {

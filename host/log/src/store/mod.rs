@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
+use aedile_sql::DatabaseUrl;
 use async_trait::async_trait;
 
 use crate::excerpt::Excerpt;
@@ -27,7 +28,6 @@ use crate::health::HealthStore;
 use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
-use crate::url::Backend;
 use crate::{Fence, LogError, LogOptions, MetaUrl, Verification};
 
 pub(crate) use fault::{Classified, classify};
@@ -333,15 +333,15 @@ pub(crate) fn connect<'a>(
         if let Some(store) = simulated::routed(url, options, clock) {
             return Ok(store);
         }
-        let store: Arc<dyn SqlBackend> = match url.backend() {
-            Backend::Sqlite => {
+        let store: Arc<dyn SqlBackend> = match url.address() {
+            DatabaseUrl::Sqlite(_) => {
                 Arc::new(sqlite::Sqlite::connect(url, access, options, clock).await?)
             }
-            Backend::Postgres => {
+            DatabaseUrl::Postgres(_) => {
                 Arc::new(postgres::Postgres::connect(url, access, options, clock).await?)
             }
-            Backend::Mariadb => {
-                Arc::new(mariadb::Mariadb::connect(url, access, options, clock).await?)
+            DatabaseUrl::Mariadb(server) => {
+                Arc::new(mariadb::Mariadb::connect(url, server, access, options, clock).await?)
             }
         };
         Ok(store)

@@ -26,12 +26,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The retry delay for a locked SQLite file.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-type OptionsOf<D> = <<D as Database>::Connection as Connection>::Options;
+/// Opens each new connection, for the given kind of session.
+type Connector<D> = Box<dyn Fn(Session) -> Connecting<D> + Send + Sync>;
 
-/// Produces the options for each new connection, for the given kind of session.
-type Locator<D> = Box<dyn Fn(Session) -> Located<D> + Send + Sync>;
-
-type Located<D> = Pin<Box<dyn Future<Output = Result<OptionsOf<D>, sqlx::Error>> + Send>>;
+pub(super) type Connecting<D> =
+    Pin<Box<dyn Future<Output = Result<<D as Database>::Connection, sqlx::Error>> + Send>>;
 
 /// A hook that initializes each new connection.
 type AfterConnect<D> = Box<
@@ -76,7 +75,7 @@ pub(super) struct PoolerMode {
 
 /// The connection pool.
 pub(super) struct Pool<D: Database> {
-    locator: Locator<D>,
+    connector: Connector<D>,
     setup: Option<AfterConnect<D>>,
     check: Option<BeforeCheckout>,
     pooler_mode: Option<PoolerMode>,
@@ -106,24 +105,13 @@ pub(super) struct PooledConnection<'a, D: Database> {
 
 impl<D: Database> Pool<D> {
     pub(super) fn new(
-        options: OptionsOf<D>,
-        clock: &SharedClock,
-        limit: Duration,
-        url: &str,
-    ) -> Self {
-        let fixed = move |_| -> Located<D> { Box::pin(std::future::ready(Ok(options.clone()))) };
-        Self::locating(Box::new(fixed), clock, limit, url)
-    }
-
-    /// Connections to a server whose address may change.
-    pub(super) fn locating(
-        locator: Locator<D>,
+        connector: Connector<D>,
         clock: &SharedClock,
         limit: Duration,
         url: &str,
     ) -> Self {
         Self {
-            locator,
+            connector,
             setup: None,
             check: None,
             pooler_mode: None,
@@ -225,11 +213,9 @@ impl<D: Database> Pool<D> {
         let connect = async {
             loop {
                 if self.shared().is_some() {
-                    let options = (self.locator)(Session::Shared).await?;
-                    break D::Connection::connect_with(&options).await;
+                    break (self.connector)(Session::Shared).await;
                 }
-                let options = (self.locator)(Session::Own).await?;
-                match D::Connection::connect_with(&options).await {
+                match (self.connector)(Session::Own).await {
                     Err(sqlx::Error::Database(error)) if super::fault::is_busy(&*error) => {
                         busy = Some(error);
                         self.clock.sleep(BUSY_RETRY_DELAY).await;

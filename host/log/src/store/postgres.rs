@@ -92,7 +92,7 @@ impl Postgres {
             .await
             .map_err(|error| refuse_pooled_options(pool.connect_error(error)))?;
         // A pooler must not silently drop the URL's options, which may select the schema.
-        let pool = if located.get_options().is_some() {
+        let pool = if located.options().is_some() {
             pool.after_connect(move |connection| Box::pin(own_session(connection, access)))
         } else {
             pool.after_connect(move |connection| Box::pin(session(connection, access)))
@@ -205,18 +205,18 @@ fn pool(
     shown: &str,
 ) -> Pool<sqlx::Postgres> {
     let captured = (server, settings, clock.clone());
-    Pool::locating(
+    Pool::new(
         Box::new(move |session| {
             let (server, settings, clock) = captured.clone();
             Box::pin(async move {
-                let options = server
-                    .locate(&clock, limit / 2)
-                    .await?
-                    .application_name("aedile");
-                Ok(match session {
-                    Session::Own => options.options(settings),
-                    Session::Shared => options,
-                })
+                let mut server = server.locate(&clock, limit / 2).await?;
+                server.application_name = Some("aedile".to_owned());
+                if session == Session::Own {
+                    for (name, value) in settings {
+                        server.add_option(name, &value);
+                    }
+                }
+                server.connect().await
             })
         }),
         clock,

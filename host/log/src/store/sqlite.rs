@@ -9,9 +9,9 @@ use aedile_clock::SharedClock;
 use aedile_sql::internal::sqlite_names;
 use aedile_sql::{Syntax, sqlite};
 use async_trait::async_trait;
-use sqlx::AssertSqlSafe;
 use sqlx::query::QueryAs;
 use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteQueryResult, SqliteSynchronous};
+use sqlx::{AssertSqlSafe, ConnectOptions as _};
 
 use super::common::{APPEND, Client, Dialect};
 use super::pool::{Pool, run_idempotent, run_once};
@@ -90,7 +90,15 @@ impl Sqlite {
         }
         let limit = options.connect_timeout + BUSY;
         let client = |connect: SqliteConnectOptions| Client::<sqlx::Sqlite> {
-            pool: Pool::new(connect.busy_timeout(BUSY), clock, limit, &shown),
+            pool: Pool::new(
+                Box::new(move |_| {
+                    let options = connect.clone().busy_timeout(BUSY);
+                    Box::pin(async move { options.connect().await })
+                }),
+                clock,
+                limit,
+                &shown,
+            ),
             timeouts,
             url: shown.clone(),
         };

@@ -72,7 +72,9 @@ fn metadata(config: &Config) -> Option<DatabaseUrl> {
         variable.as_deref(),
         config.text(settings::META_URL),
     ];
-    let mut urls = known.into_iter().filter_map(|text| text?.parse().ok());
+    let mut urls = known
+        .into_iter()
+        .filter_map(|text| DatabaseUrl::of_metadata(text?).ok());
     urls.find(|url| !matches!(url, DatabaseUrl::Sqlite(_)))
 }
 

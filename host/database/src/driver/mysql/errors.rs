@@ -58,8 +58,13 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
     error.with_kind(kind)
 }
 
+/// Whether the server has answered with this error, and the session can continue.
+pub(super) fn is_refusal(error: &Error) -> bool {
+    error.code.is_some() && !ends_session(error)
+}
+
 /// Whether the connection has broken, was killed or has timed out.
-pub(super) fn ends_session(error: &Error) -> bool {
+fn ends_session(error: &Error) -> bool {
     let class = error.sqlstate.as_deref().and_then(|state| state.get(..2));
     class == Some("08") || matches!(error.code, Some(1927 | 3169 | 4031))
 }

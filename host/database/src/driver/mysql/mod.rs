@@ -1,5 +1,6 @@
 //! MySQL and MariaDB. A plugin's text is always prepared first, which admits only one statement.
 
+mod cancel;
 mod catalog;
 mod errors;
 mod setup;
@@ -7,19 +8,22 @@ mod values;
 mod warnings;
 mod zones;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::internal::MysqlSession;
+use aedile_sql::MysqlServer;
+use aedile_sql::internal::{MysqlSession, RowLimit};
 use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
 use futures_util::future::BoxFuture;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlTypeInfo};
+use sqlx::mysql::{MySqlConnection, MySqlTypeInfo};
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Either, Executor as _, Row as _,
-    SqlSafeStr as _, Statement as _,
+    AssertSqlSafe, Connection as _, Either, Executor as _, Row as _, SqlSafeStr as _,
+    Statement as _,
 };
 
+use self::cancel::Canceller;
 use self::errors::convert;
 use self::setup::{Setup, set_up};
 use super::{Begin, Connection, OWN_RESULT_BYTES, Server};
@@ -55,9 +59,9 @@ pub(crate) struct Mysql {
     server: Server,
     clock: SharedClock,
     lock_timeout: Duration,
-    /// For the second connection that cancels a statement.
-    address: MySqlConnectOptions,
-    /// A random name for the session's XA transactions, and for a lock that identifies it.
+    row_limit: Arc<RowLimit>,
+    canceller: Canceller,
+    /// A random name for the session's XA transactions.
     token: String,
     decimal: MySqlTypeInfo,
     /// See [`Setup::idle_limit`].
@@ -72,32 +76,37 @@ pub(crate) struct Mysql {
 
 impl Mysql {
     pub(crate) async fn open(
-        url: &str,
+        address: &MysqlServer,
         options: &Options,
         statement_limit: Duration,
         clock: &SharedClock,
     ) -> Result<Self, Error> {
-        let address = aedile_sql::mariadb::options(url).map_err(convert)?;
-        let mut connection = address.connect().await.map_err(convert)?;
+        let row_limit = Arc::new(RowLimit::default());
+        let mut connection = address
+            .connect_limited(row_limit.clone())
+            .await
+            .map_err(convert)?;
         let mut random = [0; 12];
         clock.random(&mut random);
         let token = format!("'aedile-{}'", hex::encode(random));
         let target = (
-            MysqlSession::of(url),
-            address.get_database().unwrap_or_default(),
+            MysqlSession::of(address),
+            address.address().get_database().unwrap_or_default(),
         );
         let limits = Limits::new(options, statement_limit);
         let Setup {
             server,
             decimal,
             idle_limit,
+            mark,
         } = set_up(&mut connection, target, limits, &token).await?;
         Ok(Self {
             connection,
             server,
             clock: clock.clone(),
             lock_timeout: options.lock_timeout,
-            address,
+            row_limit,
+            canceller: Canceller::new(address.clone(), mark),
             token,
             decimal,
             idle_limit,
@@ -129,8 +138,7 @@ impl Mysql {
 
     /// Ends an exchange. It is complete if the server has answered it, even with an error.
     fn settle<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {
-        let is_answer = |error: &Error| error.code.is_some() && !errors::ends_session(error);
-        self.is_ready = result.as_ref().err().is_none_or(is_answer);
+        self.is_ready = result.as_ref().err().is_none_or(errors::is_refusal);
         result
     }
 
@@ -245,6 +253,9 @@ impl Mysql {
             .transpose()
             .map_err(|error| Error::invalid(error.to_string()))?;
         self.is_ready = false;
+        // A value can take twice its size as text. The host's own statements that follow need room too.
+        self.row_limit
+            .set(limit.max(OWN_RESULT_BYTES).saturating_mul(2));
         let collected = async {
             let mut items = self.connection.fetch_many((AssertSqlSafe(text), arguments));
             let (mut collector, mut changed, mut is_first_row) = (Collector::new(limit), 0, true);
@@ -265,23 +276,12 @@ impl Mysql {
                 ..collector.result
             })
         };
-        let result = collected.await;
+        let mut result = collected.await;
+        if self.row_limit.is_exceeded() {
+            result = Err(Error::result_too_large(limit));
+        }
         self.settle(result)
     }
-}
-
-/// Kills the `CONNECTION` or the `QUERY` of a session. Its lock `token` identifies it: behind a load
-/// balancer or after a restart, its id could be another client's.
-async fn kill(address: &MySqlConnectOptions, token: &str, what: &str) -> Result<(), sqlx::Error> {
-    let mut other = address.connect().await?;
-    let holder = format!("SELECT IS_USED_LOCK({token})");
-    let holder = other.fetch_one(AssertSqlSafe(holder)).await?;
-    if let Some(id) = holder.try_get_unchecked::<Option<u64>, _>(0)? {
-        other
-            .execute(AssertSqlSafe(format!("KILL {what} {id}")))
-            .await?;
-    }
-    other.close().await
 }
 
 /// Refuses a statement that might commit a transaction which is not an XA transaction.
@@ -368,9 +368,9 @@ impl Connection for Mysql {
         if self.is_mariadb() {
             return None;
         }
-        let (address, token) = (self.address.clone(), self.token.clone());
+        let canceller = self.canceller.clone();
         Some(Box::pin(async move {
-            if let Err(error) = kill(&address, &token, "QUERY").await {
+            if let Err(error) = canceller.kill("QUERY").await {
                 tracing::debug!(%error, "cannot interrupt a statement on the server");
             }
         }))
@@ -458,7 +458,7 @@ impl Connection for Mysql {
         let closed = if self.is_ready {
             self.connection.close().await
         } else {
-            kill(&self.address, &self.token, "CONNECTION").await
+            self.canceller.kill("CONNECTION").await
         };
         if let Err(error) = closed {
             tracing::debug!(%error, "cannot end a session on the server");

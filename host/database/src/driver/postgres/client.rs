@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use aedile_sql::internal::PostgresServer;
+use aedile_sql::PostgresServer;
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::Oid;
 use postgres_protocol::message::backend::Message;

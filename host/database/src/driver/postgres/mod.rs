@@ -9,13 +9,12 @@ mod preview;
 mod residue;
 mod sequences;
 mod setup;
-mod tls;
 mod values;
 mod wire;
 
 use std::time::Duration;
 
-use aedile_sql::internal::PostgresServer;
+use aedile_sql::PostgresServer;
 use async_trait::async_trait;
 
 use self::client::{Client, Reuse, Status};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use sqlx::{ConnectOptions as _, Connection as _, Executor as _, Row as _};
+use sqlx::{Connection as _, Executor as _, Row as _};
 
-use crate::locate::within;
 use crate::parameters::Query;
-use crate::{DatabaseUrl, mariadb};
+use crate::postgres::locate::within;
+use crate::{DatabaseUrl, MysqlServer};
 
 /// The parameters of a URL that apply to a job's session. The metadata's sessions have their own.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,8 +21,8 @@ pub struct MysqlSession {
 
 impl MysqlSession {
     /// Reads the parameters, and leaves out those that the URL's warnings name.
-    pub fn of(url: &str) -> Self {
-        let (_, query) = Query::split(url);
+    pub fn of(server: &MysqlServer) -> Self {
+        let (_, query) = Query::split(server.expose());
         Self {
             time_zone: query.get(&["timezone", "time-zone"]).and_then(time_zone),
             collation: query.get(&["collation"]).and_then(collation),
@@ -70,23 +70,21 @@ fn is_plain(value: &str) -> bool {
 /// says nothing if that fails.
 pub async fn login_warning(url: &DatabaseUrl, clock: &SharedClock) -> Option<&'static str> {
     const LIMIT: Duration = Duration::from_secs(3);
-    let DatabaseUrl::Mariadb(url) = url else {
+    let DatabaseUrl::Mariadb(server) = url else {
         return None;
     };
-    let depends = within(clock, LIMIT, depends_on_cache(url)).await.ok()?;
+    let depends = within(clock, LIMIT, depends_on_cache(server)).await.ok()?;
     depends.then_some(
         "the login uses caching_sha2_password without TLS, so it fails whenever the server has \
          not cached its password, as after a restart; enable TLS, or connect through a socket",
     )
 }
 
-async fn depends_on_cache(url: &str) -> Result<bool, sqlx::Error> {
-    let options = mariadb::options(url)?;
-    let has_password = url::Url::parse(url).is_ok_and(|url| url.password().is_some());
-    if options.get_socket().is_some() || !has_password {
+async fn depends_on_cache(server: &MysqlServer) -> Result<bool, sqlx::Error> {
+    if server.address().get_socket().is_some() || server.password.is_empty() {
         return Ok(false);
     }
-    let mut connection = options.connect().await?;
+    let mut connection = server.connect().await?;
     let facts = "SHOW SESSION STATUS LIKE 'Ssl_cipher'; SHOW CREATE USER CURRENT_USER()";
     let facts = connection.fetch_all(facts).await?;
     connection.close().await?;
@@ -116,10 +114,13 @@ mod tests {
             ("charset=latin1", None),
         ] {
             let url = format!("mysql://h/d?{parameter}");
-            let session = MysqlSession::of(&url);
+            let session = MysqlSession::of(&MysqlServer::parse(&url).unwrap());
             let applied = session.time_zone.or(session.collation);
             assert_eq!(applied.as_deref(), expected, "{parameter}");
-            assert_eq!(mariadb::warnings(&url).is_empty(), expected.is_some());
+            assert_eq!(
+                crate::mariadb::warnings(&url).is_empty(),
+                expected.is_some()
+            );
         }
     }
 }

@@ -1,12 +1,20 @@
-//! PostgreSQL URLs, including the libpq features that the driver lacks.
+//! PostgreSQL's URLs and connections, as libpq understands them.
 
-use std::collections::HashSet;
+mod driver;
+pub(crate) mod locate;
+pub(crate) mod login;
+mod pgpass;
+pub(crate) mod route;
+pub(crate) mod security;
+pub(crate) mod server;
+
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use self::security::Security;
+use self::server::PostgresServer;
 use crate::parameters::{self, Query};
-use crate::server::PostgresServer;
-use crate::{UrlError, mask, tls};
+use crate::{DatabaseUrl, UrlError, login_file, mask};
 
 /// A parsed PostgreSQL URL. Clones share the choice of schema.
 #[derive(Clone)]
@@ -25,10 +33,19 @@ fn search_path(query: &Query) -> Option<String> {
     let overridden = query.0.iter().any(|(key, value)| {
         key == "options[search_path]" || (key == "options" && value.contains("search_path"))
     });
-    query
-        .get(parameters::SCHEMA)
-        .filter(|path| !overridden && !path.is_empty())
-        .map(str::to_owned)
+    let mut named = query
+        .0
+        .iter()
+        .filter(|(key, _)| parameters::SCHEMA.contains(&key.as_str()));
+    let (key, path) = named
+        .next_back()
+        .filter(|(_, path)| !overridden && !path.is_empty())?;
+    // Prisma's `schema` is an exact name, but the server folds the letters of a search path.
+    let is_name = key == "schema" && !path.contains(['"', ',']);
+    if is_name && path.contains(|c: char| c.is_ascii_uppercase()) {
+        return Some(format!("\"{path}\",{path}"));
+    }
+    Some(path.clone())
 }
 
 /// The first schema that the URL or `PGOPTIONS` names. The log may be found in another.
@@ -49,22 +66,27 @@ pub fn named_schema(url: &PostgresUrl) -> Option<String> {
 }
 
 fn is_used(key: &str, value: &str) -> bool {
-    parameters::is_for_driver(key)
-        || parameters::SCHEMA.contains(&key)
+    !parameters::is_ignored(key)
         || (key == "target_session_attrs" && matches!(value, "any" | "primary" | "read-write"))
+}
+
+fn tls_advice(value: &str) -> &'static str {
+    if parameters::means_no(value) {
+        "write sslmode=verify-full to verify the server, sslmode=require only to encrypt, or \
+         sslmode=disable for no TLS"
+    } else {
+        "write sslmode=verify-full, with sslrootcert=FILE or sslrootcert=system"
+    }
 }
 
 impl PostgresUrl {
     pub(crate) fn parse(text: &str) -> Result<Self, UrlError> {
         let (_, query) = Query::split(text);
-        let mut warnings = query.ignored(text, is_used, tls::POSTGRES_ADVICE);
-        warnings.extend(tls::ignored_variables());
-        for (server, warning) in servers(text)? {
-            warnings.extend(warning.map(str::to_owned));
-            warnings.extend(tls::ignored_files(&server));
-        }
-        let mut seen = HashSet::new();
-        warnings.retain(|warning| seen.insert(warning.clone()));
+        let known: Vec<_> = parameters::of_postgres().collect();
+        query.refuse_unknown_tls(text, &known, tls_advice)?;
+        servers(text)?;
+        let mut warnings = query.ignored(text, is_used);
+        warnings.dedup();
         Ok(Self(Arc::new(Parsed {
             text: text.to_owned(),
             search_path: search_path(&query),
@@ -73,10 +95,20 @@ impl PostgresUrl {
         })))
     }
 
-    /// The current settings for each host. The password file may have changed since the last call.
+    /// The current settings for each host. The files with the login may have changed since the last call.
     pub(crate) fn servers(&self) -> Result<Vec<PostgresServer>, sqlx::Error> {
-        let found = servers(&self.0.text).map_err(|error| sqlx::Error::Configuration(error.into()));
-        Ok(found?.into_iter().map(|(server, _)| server).collect())
+        let read = |text| servers(text).map_err(|error| sqlx::Error::Configuration(error.into()));
+        let mut found = read(&self.0.text)?;
+        if let Some(DatabaseUrl::Postgres(current)) = &login_file::current(&self.0.text) {
+            for (server, current) in found.iter_mut().zip(read(&current.0.text)?) {
+                // The database is named after the user by default, and must stay the same.
+                if server.user != current.user {
+                    server.database.get_or_insert_with(|| server.user.clone());
+                }
+                (server.user, server.password) = (current.user, current.password);
+            }
+        }
+        Ok(found)
     }
 
     /// Where the URL does less than it would in libpq, and what to do about it.
@@ -85,8 +117,8 @@ impl PostgresUrl {
     }
 }
 
-/// Expands comma-separated hosts and ports. Each server comes with a warning about TLS, if any.
-fn servers(url: &str) -> Result<Vec<(PostgresServer, Option<&'static str>)>, UrlError> {
+/// Expands comma-separated hosts and ports.
+fn servers(url: &str) -> Result<Vec<PostgresServer>, UrlError> {
     const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
     let (base, query) = Query::split(url);
     let rest = base.split_once("://").map_or(base, |(_, rest)| rest);
@@ -97,6 +129,7 @@ fn servers(url: &str) -> Result<Vec<(PostgresServer, Option<&'static str>)>, Url
         .filter_map(|key| query.get(&[key]))
         .chain([hosts]);
     let count = lists.fold(1, |count, list| count.max(list.split(',').count()));
+    let security = Security::of(&query)?;
     (0..count)
         .map(|index| {
             let mut parameters = Vec::new();
@@ -108,9 +141,7 @@ fn servers(url: &str) -> Result<Vec<(PostgresServer, Option<&'static str>)>, Url
                 }
             }
             let host = item(hosts, index, count)?;
-            let mut server = PostgresServer::read((login, host, path), &parameters)?;
-            let warning = tls::configure(&mut server.tls, &query)?;
-            Ok((server, warning))
+            PostgresServer::read((login, host, path), &parameters, security.clone())
         })
         .collect()
 }
@@ -175,8 +206,24 @@ mod tests {
         );
         assert_eq!(driver.get_options(), Some(r"-c x=a\ b"));
         assert_eq!(server.options().as_deref(), driver.get_options());
-        let mode = driver.get_ssl_mode();
-        assert!(matches!(mode, sqlx::postgres::PgSslMode::Disable));
+    }
+
+    #[test]
+    fn a_plus_in_a_login_is_no_space() {
+        for text in [
+            "postgres://h/d?user=a+b&password=c+d%20e&options=-c+x%3D1",
+            "host=h user=a+b password='c+d e' options='-c x=1'",
+        ] {
+            let Ok(DatabaseUrl::Postgres(url)) = text.parse() else {
+                panic!("{text}");
+            };
+            let server = url.servers().unwrap().remove(0);
+            assert_eq!(server.options().as_deref(), Some("-c x=1"));
+            assert_eq!(
+                (&*server.user, server.password.as_deref()),
+                ("a+b", Some("c+d e"))
+            );
+        }
     }
 
     /// The benchmarks rely on this to stay out of the cluster's schema.

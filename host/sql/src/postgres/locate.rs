@@ -8,15 +8,14 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use sqlx::postgres::{PgConnectOptions, PgRow};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
-use crate::server::PostgresServer;
-use crate::{Literal, PostgresUrl, Syntax};
+use crate::{Literal, PostgresServer, PostgresUrl, Syntax};
 
 impl PostgresUrl {
-    /// The options for the next connection. Call it for each one, to follow a failover and
-    /// to reread the password file and certificates.
+    /// The server for the next connection. Call it for each one, to follow a failover and
+    /// to reread the files with the login.
     ///
     /// A URL with one host and no schema parameter needs no connection. Otherwise each server
     /// has `limit` to answer.
@@ -27,8 +26,20 @@ impl PostgresUrl {
         &self,
         clock: &SharedClock,
         limit: Duration,
-    ) -> Result<PgConnectOptions, sqlx::Error> {
-        metadata_server(self, clock, limit).await?.driver_options()
+    ) -> Result<PostgresServer, sqlx::Error> {
+        let mut server = self.primary(clock, limit).await?;
+        let Some(path) = &self.0.search_path else {
+            return Ok(server);
+        };
+        let decided = &self.0.sets_search_path;
+        if decided.get().is_none() {
+            let needed = within(clock, limit, needs_search_path(&server, path)).await?;
+            decided.get_or_init(|| needed);
+        }
+        if decided.get() == Some(&true) {
+            server.add_option("search_path", path);
+        }
+        Ok(server)
     }
 
     /// Like [`Self::locate`], for a database without a log: the caller sets [`Self::search_path`].
@@ -39,52 +50,16 @@ impl PostgresUrl {
         &self,
         clock: &SharedClock,
         limit: Duration,
-    ) -> Result<PgConnectOptions, sqlx::Error> {
-        primary_server(self, clock, limit).await?.driver_options()
+    ) -> Result<PostgresServer, sqlx::Error> {
+        match &self.servers()?[..] {
+            [only] => Ok(only.clone()),
+            hosts => primary(hosts, clock, limit).await.cloned(),
+        }
     }
 
     /// The URL's schema parameter, unless `options` overrides it.
     pub fn search_path(&self) -> Option<&str> {
         self.0.search_path.as_deref()
-    }
-}
-
-/// The settings that [`PostgresUrl::locate`] converts.
-///
-/// # Errors
-/// A server that had to be asked could not be reached or refused the login.
-pub async fn metadata_server(
-    url: &PostgresUrl,
-    clock: &SharedClock,
-    limit: Duration,
-) -> Result<PostgresServer, sqlx::Error> {
-    let mut server = primary_server(url, clock, limit).await?;
-    let Some(path) = &url.0.search_path else {
-        return Ok(server);
-    };
-    let decided = &url.0.sets_search_path;
-    if decided.get().is_none() {
-        let needed = within(clock, limit, needs_search_path(&server, path)).await?;
-        decided.get_or_init(|| needed);
-    }
-    if decided.get() == Some(&true) {
-        server.add_option("search_path", path);
-    }
-    Ok(server)
-}
-
-/// The settings that [`PostgresUrl::primary`] converts.
-///
-/// # Errors
-/// A server that had to be asked could not be reached or refused the login.
-pub async fn primary_server(
-    url: &PostgresUrl,
-    clock: &SharedClock,
-    limit: Duration,
-) -> Result<PostgresServer, sqlx::Error> {
-    match &url.servers()?[..] {
-        [only] => Ok(only.clone()),
-        hosts => primary(hosts, clock, limit).await.cloned(),
     }
 }
 
@@ -150,7 +125,7 @@ async fn query<const N: usize>(
     host: &PostgresServer,
     sql: String,
 ) -> Result<[PgRow; N], sqlx::Error> {
-    let mut connection = host.driver_options()?.connect().await?;
+    let mut connection = host.connect().await?;
     let rows = sqlx::raw_sql(AssertSqlSafe(sql))
         .fetch_all(&mut connection)
         .await?;
