@@ -97,7 +97,7 @@ int32_t SYSCALL(clock_time_get)(int32_t clock, int64_t precision, int32_t nanos)
     return 0;
 }
 
-/* The manifest's `randomness` decides whether these bytes are unpredictable. */
+/* These bytes are unpredictable in a live tick. */
 int32_t SYSCALL(random_get)(int32_t buffer, int32_t len) {
     uint64_t bits = 0;
     for (int32_t at = 0; at < len; at++, bits >>= 8) {

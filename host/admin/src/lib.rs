@@ -33,6 +33,7 @@
 
 mod api;
 mod assets;
+mod audience;
 mod cluster_cache;
 mod connection_limit;
 

@@ -130,7 +130,7 @@ fn admit(app: &AppState, request: &Request) -> Result<(), Refused> {
     if changes || headers.contains_key(header::AUTHORIZATION) {
         return check_token(app, headers, changes);
     }
-    if app.options.is_public() && !open {
+    if (app.options.is_public() && !open) || shows_configuration_or_log(request.uri().path()) {
         return check_token(app, headers, changes);
     }
     Ok(())
@@ -172,6 +172,18 @@ fn is_task(request: &Request) -> bool {
 /// Whether `path` needs no token: the probes and the dashboard's static files.
 fn is_open(path: &str) -> bool {
     matches!(path, "/livez" | "/readyz" | "/") || path.starts_with("/assets/")
+}
+
+/// Whether reading `path` needs the token on any address, if the node has one.
+fn shows_configuration_or_log(path: &str) -> bool {
+    let Some(path) = path.strip_prefix("/api/v1/") else {
+        return false;
+    };
+    let segments: Vec<_> = path.split('/').collect();
+    matches!(
+        segments[..],
+        ["plugins"] | ["plugins", _] | ["plugins", _, "history"] | ["runs", _]
+    )
 }
 
 /// Whether the client may see readiness failure reasons. They reveal deployment details, so
@@ -247,7 +259,7 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
 }
 
 /// Whether the request's token is valid; `None` if none was sent or configured.
-fn token_is_valid(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
+pub(crate) fn token_is_valid(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
     let given = headers.get(header::AUTHORIZATION)?;
     let token = options.token.as_ref()?;
     let right = given.to_str().ok().and_then(|given| {

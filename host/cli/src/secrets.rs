@@ -9,6 +9,8 @@ use std::borrow::Cow;
 use std::io;
 use std::sync::{PoisonError, RwLock};
 
+use aedile_engine::credentials::is_credential_name;
+
 use crate::output::style::Style;
 use crate::output::{diagnostic, escape, stderr};
 
@@ -42,7 +44,7 @@ pub(crate) fn register_url(text: &str) {
     aedile_sql::passwords(text).for_each(|password| register(&password));
     let query = text.split_once('?').map_or("", |(_, query)| query);
     for (key, value) in url::form_urlencoded::parse(query.as_bytes()) {
-        if secret(&key) {
+        if is_credential_name(&key) {
             register(&value);
         }
     }
@@ -91,7 +93,7 @@ pub(crate) fn register_environment() {
     ] {
         let headers = std::env::var(name).unwrap_or_default();
         for (name, value) in headers.split(',').filter_map(|pair| pair.split_once('=')) {
-            if secret(name) {
+            if is_credential_name(name) {
                 register(value);
                 // Without the scheme, as in `Bearer …`.
                 let value = percent_decoded(value);
@@ -99,21 +101,6 @@ pub(crate) fn register_environment() {
             }
         }
     }
-}
-
-/// Whether a parameter or header with this name is likely to hold a secret.
-pub(crate) fn secret(name: &str) -> bool {
-    let name = name.to_lowercase();
-    let words = [
-        "password",
-        "secret",
-        "token",
-        "sslkey",
-        "api-key",
-        "authorization",
-        "cookie",
-    ];
-    words.iter().any(|word| name.contains(word))
 }
 
 /// Replaces the registered secrets in `text`.
@@ -171,7 +158,7 @@ fn is_secret_position(before: &str, after: &str) -> bool {
             .next()
     });
     (before.ends_with(':') && after.starts_with('@'))
-        || (key.is_some_and(secret) && !after.starts_with(char::is_alphanumeric))
+        || (key.is_some_and(is_credential_name) && !after.starts_with(char::is_alphanumeric))
         || head.ends_with("Bearer")
 }
 

@@ -319,12 +319,12 @@ settings! {
     TRUSTED_KEYS = "trusted-keys", "AEDILE_TRUSTED_KEYS", Some("KEYS"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
         "Minisign public keys trusted to sign modules [default: signatures are not checked]",
-        "A comma-separated list of keys (RW…) or key files. An invalid signature is refused at \
+        "A comma-separated list of keys (RW…) or key files. A module without a valid signature is refused at \
          deployment, and again when a node loads the module.";
     REQUIRE_SIGNATURE = "require-signature", "AEDILE_REQUIRE_SIGNATURE", None, file: true, secret: false,
         scope: Pass, heading: "Plugins",
-        "Refuse modules that are not signed with one of the trusted keys",
-        "Requires --trusted-keys. Built-in modules are exempt. In --plugin-dir, the signature \
+        "Refuse unsigned modules [default: true with --trusted-keys]",
+        "Set it to false in the file or the variable to accept them. Built-in modules are exempt. In --plugin-dir, the signature \
          of NAME.wasm is NAME.wasm.minisig.";
     PLAIN_HTTP = "plain-http", "AEDILE_PLAIN_HTTP", None, file: true, secret: false,
         "Connect to the registry over HTTP instead of HTTPS",

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_sql::DatabaseUrl;
-use aedile_sql::internal::login_warning;
+use aedile_sql::internal::{Grantee, TableAccess, login_warning};
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -64,6 +64,8 @@ pub struct Report {
     pub replaced_limits: Vec<ReplacedLimit>,
     /// Why the login may stop working.
     pub login_warning: Option<&'static str>,
+    /// The other roles that can use the table of keys, or why they are unknown.
+    pub key_users: Result<Vec<(Grantee, TableAccess)>, String>,
 }
 
 impl Database {
@@ -117,15 +119,21 @@ impl Database {
                 Dialect::Postgres | Dialect::Sqlite => None,
             };
             let server = connection.server();
-            let report = Report {
-                dialect: server.dialect,
-                version: server.version.clone(),
-                keys,
-                replaced_limits: server.replaced_limits.clone(),
-                login_warning,
-            };
+            let (version, replaced_limits) =
+                (server.version.clone(), server.replaced_limits.clone());
+            let key_table = server.key_table.clone();
+            // The login may be limited to one connection.
             connection.close().await;
-            Ok(report)
+            let url = self.url().await?;
+            let key_users = keys::other_users(&url, &key_table, clock).await;
+            Ok(Report {
+                dialect: Dialect::of(&url),
+                version,
+                keys,
+                replaced_limits,
+                login_warning,
+                key_users: key_users.map_err(|error| error.to_string()),
+            })
         };
         let checked = clock.timeout(CONNECT_TIMEOUT, check).await;
         checked.map_err(Error::connection)?

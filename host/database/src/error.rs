@@ -59,8 +59,8 @@ pub(crate) const IN_TRANSACTION: &str = "25001";
 /// The same for MySQL's XA transactions.
 pub(crate) const IN_XA_TRANSACTION: &str = "XAE07";
 
-/// Why a call failed. It contains no password, but a trigger or routine may quote a value in it,
-/// so the host must not log that.
+/// Why a call failed. It contains no password. A message that can quote a row stands between `‹` and `›`, and
+/// the host must not log it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 #[non_exhaustive]

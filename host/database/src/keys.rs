@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use aedile_clock::SharedClock;
+use aedile_sql::internal::{Grantee, TableAccess, Writers, create_protected, other_roles};
+use aedile_sql::{DatabaseUrl, Privileges};
+
 use crate::driver::{Begin, Connection, KEY_TABLE, Server};
 use crate::rules::Kind;
 use crate::{Dialect, Error, ErrorKind, Key, Remark, Statement, Value};
@@ -98,6 +102,14 @@ fn definition(server: &Server) -> String {
     )
 }
 
+/// Default privileges must not let another role forge or remove a key.
+fn creation(server: &Server) -> String {
+    match server.dialect {
+        Dialect::Postgres => create_protected(&definition(server), &server.key_table, Writers::All),
+        Dialect::Mysql | Dialect::Sqlite => definition(server),
+    }
+}
+
 /// Adds what an administrator must run to an error about the table.
 fn explain(error: Error, server: &Server) -> Error {
     if error.kind.is_temporary() || server.dialect == Dialect::Sqlite {
@@ -124,7 +136,7 @@ pub(crate) async fn claim(
     let claimed = match insert(connection, key).await {
         Err(error) if is_missing(&error) => {
             connection.rollback().await;
-            let create = Statement::plain(definition(connection.server()));
+            let create = Statement::plain(creation(connection.server()));
             let created = connection.run_own(&create, Kind::Other).await;
             // Creation also fails if another session wins the race.
             match (insert(connection, key).await, created) {
@@ -274,6 +286,24 @@ pub(crate) async fn check_access(connection: &mut dyn Connection) -> Result<Opti
         break;
     }
     checked.map_err(|error| explain(error, connection.server()))
+}
+
+/// The roles that can use the table, apart from this login and the administrators.
+pub(crate) async fn other_users(
+    url: &DatabaseUrl,
+    key_table: &str,
+    clock: &SharedClock,
+) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
+    let Some(mut role) = Privileges::of_jobs(url, clock).await? else {
+        return Ok(Vec::new());
+    };
+    let table = match Dialect::of(url) {
+        Dialect::Postgres => key_table,
+        Dialect::Mysql | Dialect::Sqlite => KEY_TABLE,
+    };
+    let found = other_roles(&mut role, table).await;
+    role.close().await?;
+    found
 }
 
 async fn check_creation(connection: &mut dyn Connection) -> Result<(), Error> {

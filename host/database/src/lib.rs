@@ -23,6 +23,7 @@ mod link;
 mod metadata;
 mod options;
 mod placeholders;
+mod quotation;
 mod rules;
 mod session;
 #[cfg(feature = "simulation")]
@@ -43,6 +44,7 @@ pub use identity::{Address, is_same_database};
 pub use limits::ReplacedLimit;
 pub use metadata::Metadata;
 pub use options::{Dialect, Options, PoolMode, Trust};
+pub use quotation::without_quotations;
 pub use session::Session;
 pub use spares::Keeper;
 pub use turn::Turn;

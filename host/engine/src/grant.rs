@@ -16,6 +16,8 @@ use crate::functions::{self, Access, Effects, FUNCTIONS, Function, WrongTime};
 pub enum Grant {
     /// Read the pinned view.
     State,
+    /// Read the keys below a prefix that `state` leaves out. It belongs to no function, so a module need not request it.
+    StateRead,
     /// Publish metrics.
     Metrics,
     /// One function of `commands`, by its name in `wit/`; or one of an interface that no other
@@ -67,7 +69,8 @@ impl Grant {
         let mut previous = None;
         let grants = FUNCTIONS.iter().filter_map(Self::of_row);
         // The functions of an interface are adjacent, and some share a grant.
-        grants.filter(move |grant| previous.replace(*grant) != Some(*grant))
+        let grants = grants.filter(move |grant| previous.replace(*grant) != Some(*grant));
+        grants.chain([Self::StateRead])
     }
 
     /// The grant that a function requires. `None` if it needs none or does not exist.
@@ -100,9 +103,14 @@ impl Grant {
         rows.filter_map(move |(row, grant)| (*grant == Some(self)).then_some(row))
     }
 
-    /// Whether an operator must limit the grant to name prefixes.
+    /// Whether an operator must limit the grant to prefixes of names or keys.
     pub fn needs_scope(&self) -> bool {
-        self.functions().any(|row| row.access == Access::Scoped)
+        *self == Self::StateRead || self.functions().any(|row| row.access == Access::Scoped)
+    }
+
+    /// Whether only an operator who names the grant can give it.
+    pub fn needs_consent(&self) -> bool {
+        *self == Self::StateRead || self.destructive()
     }
 
     /// The name prefix in the text of a grant, if it has one.
@@ -139,6 +147,7 @@ impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::State => f.write_str("state"),
+            Self::StateRead => f.write_str("state.read"),
             Self::Metrics => f.write_str("metrics"),
             Self::Commands(name) | Self::Storage(name) if name.contains('.') => f.write_str(name),
             Self::Commands(function) => write!(f, "commands.{function}"),
@@ -154,6 +163,7 @@ impl FromStr for Grant {
         let name = text.split_once(':').map_or(text, |(name, _)| name);
         match name.split_once('.') {
             None if name == "state" => Some(Self::State),
+            Some(("state", "read")) => Some(Self::StateRead),
             None if name == "metrics" => Some(Self::Metrics),
             None | Some(("state" | "metrics", _)) => None,
             Some((interface, function)) => Self::of(interface, function),
@@ -296,14 +306,15 @@ mod tests {
                 "storage.head",
                 "storage.read",
                 "secrets.get",
-                "health.jobs"
+                "health.jobs",
+                "state.read"
             ]
         );
     }
 
     #[test]
-    fn only_appending_needs_a_scope() {
-        assert_eq!(names(Grant::needs_scope), ["records.append"]);
+    fn only_appending_and_reading_other_keys_need_a_scope() {
+        assert_eq!(names(Grant::needs_scope), ["records.append", "state.read"]);
     }
 
     #[test]

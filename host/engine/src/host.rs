@@ -30,6 +30,10 @@ pub enum Fatal {
     /// [`TickEnd::Limit`](crate::TickEnd::Limit).
     #[error("limit `{0}` exceeded: {1}")]
     Limit(crate::LimitName, String),
+    /// The call needs a grant, and cannot return an error; the tick ends with
+    /// [`TickEnd::Reject`](crate::TickEnd::Reject).
+    #[error("{0}")]
+    Denied(String),
 }
 
 /// The result of a host call. The inner result goes to the plugin; [`Fatal`] ends the tick.
@@ -114,7 +118,7 @@ pub trait Host: Any + Send {
     /// `state.nodes`.
     fn nodes(&mut self, after: Option<i32>, limit: usize) -> Vec<Node>;
     /// `state.kv-get`.
-    fn kv_get(&mut self, key: &str) -> Option<Vec<u8>>;
+    fn kv_get(&mut self, key: &str) -> Result<Option<Vec<u8>>, Fatal>;
     /// `state.kv-scan`. The engine truncates a page to `bytes`, so the host may stop
     /// collecting at that size, provided that it has at least one entry.
     fn kv_scan(
@@ -123,7 +127,7 @@ pub trait Host: Any + Send {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<KvEntry>;
+    ) -> Result<Vec<KvEntry>, Fatal>;
     /// `state.kv-keys`; `bytes` as for [`Host::kv_scan`].
     fn kv_keys(
         &mut self,
@@ -131,7 +135,7 @@ pub trait Host: Any + Send {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<String>;
+    ) -> Result<Vec<String>, Fatal>;
 
     /// `commands.expire-reservations`.
     async fn expire_reservations(&mut self) -> Call<Answer>;
@@ -285,8 +289,7 @@ pub trait Host: Any + Send {
         Vec::new()
     }
 
-    /// The key of the tick's `wasi:random` generators, for [`Randomness::Unpredictable`](crate::Randomness).
-    /// By default there is none, and they derive from [`TickInput::seed`](crate::TickInput::seed).
+    /// The key of the tick's `wasi:random` generators. Without one, they derive from the tick's seed.
     fn random_key(&mut self) -> Option<[u8; 32]> {
         None
     }

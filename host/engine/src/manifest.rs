@@ -58,22 +58,8 @@ pub struct Declarations {
     pub audit_gauges: Vec<String>,
     /// Whether it must use the shared lease, because PicoMQ does the same work under that.
     pub shared_lease: bool,
-    /// What `wasi:random` and `job.random` return in a live tick.
-    pub randomness: Randomness,
     /// Whether a second run, or a repeated tick, does no harm.
     pub idempotent: bool,
-}
-
-/// The source of a plugin's random numbers. It affects neither `job.seed` nor dry runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Randomness {
-    /// The tick's seed, so ticks on the same state draw the same numbers.
-    #[default]
-    Repeatable,
-    /// The operating system's generator.
-    Unpredictable,
 }
 
 impl Declarations {
@@ -152,7 +138,9 @@ struct Raw {
     state_version: Option<serde_json::Value>,
     audit_gauges: Option<Vec<String>>,
     shared_lease: Option<bool>,
-    randomness: Option<serde_json::Value>,
+    /// Stored modules have this field, which chose the source of random numbers.
+    #[serde(rename = "randomness")]
+    _randomness: Option<serde::de::IgnoredAny>,
     idempotent: Option<bool>,
 }
 
@@ -228,19 +216,11 @@ impl Manifest {
                 let reason = format!("it must be a whole number from 0 to {}", u32::MAX);
                 invalid_field("state-version", reason)
             })?;
-        let randomness = raw
-            .randomness
-            .map_or(Ok(Randomness::default()), Randomness::deserialize)
-            .map_err(|_| {
-                let reason = r#"it must be "repeatable" or "unpredictable""#;
-                invalid_field("randomness", reason.to_owned())
-            })?;
         let implied = Declarations::implied_by(&raw.name, &grants);
         let declarations = Declarations {
             state_version,
             audit_gauges: raw.audit_gauges.unwrap_or(implied.audit_gauges),
             shared_lease: raw.shared_lease.unwrap_or(implied.shared_lease),
-            randomness,
             idempotent: raw.idempotent.unwrap_or(implied.idempotent),
         };
         let manifest = Self {
@@ -459,8 +439,6 @@ mod tests {
             ("{", r#"{"state-version": -1,"#, "`state-version`"),
             ("{", r#"{"state-version": "2","#, "`state-version`"),
             ("{", r#"{"state-version": 4294967296,"#, "`state-version`"),
-            ("{", r#"{"randomness": true,"#, "`randomness`"),
-            ("{", r#"{"randomness": "secure","#, "`randomness`"),
             ("{", "[", "manifest is invalid"),
         ] {
             let text = GOOD.replacen(old, new, 1);

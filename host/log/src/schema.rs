@@ -1,5 +1,7 @@
 //! Table definitions. PicoMQ's three tables are created if missing but never altered.
 
+use aedile_sql::internal::{Writers, create_protected};
+
 use crate::LogError;
 use crate::store::SqlBackend;
 use crate::url::Backend;
@@ -244,7 +246,12 @@ impl Table {
                 }
             }
         }
-        format!("{prefix}CREATE TABLE IF NOT EXISTS {table} ({columns}){options}{then}")
+        let creation =
+            format!("{prefix}CREATE TABLE IF NOT EXISTS {table} ({columns}){options}{then}");
+        match backend {
+            Backend::Postgres => create_protected(&creation, table, Writers::Assumed),
+            Backend::Sqlite | Backend::Mariadb => creation,
+        }
     }
 
     /// The statement that adds its first row if it is not there.

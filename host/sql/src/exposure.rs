@@ -1,4 +1,4 @@
-//! Finds the other roles that can use a table.
+//! Finds the other roles that can use a table, and keeps them from a new one.
 
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
@@ -36,6 +36,42 @@ pub enum TableAccess {
     Read,
     /// Add, change or remove rows.
     Write,
+}
+
+/// Which roles lose the right to write that default privileges have given them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writers {
+    /// All but the table's owner.
+    All,
+    /// Those that sessions only switch to. A role that logs in may be another node's, or PicoMQ's.
+    Assumed,
+}
+
+/// A PostgreSQL statement that runs `creation`. If that creates the table, PUBLIC loses all privileges
+/// on it, and the `writers` all but `SELECT`, which a backup needs.
+pub fn create_protected(creation: &str, table: &str, writers: Writers) -> String {
+    let text = |text| Syntax::Postgres.encode(Literal::Text(text));
+    let spared = match writers {
+        Writers::All => "false",
+        Writers::Assumed => {
+            "EXISTS (SELECT FROM pg_roles r WHERE r.rolcanlogin AND pg_has_role(r.oid, a.grantee, 'USAGE') \
+             AND (r.oid = a.grantee OR NOT (r.rolsuper OR r.rolcreaterole)))"
+        }
+    };
+    // Only a row of the catalog that this transaction has written has its id.
+    let body = format!(
+        "DECLARE granted record; BEGIN {creation}; \
+         FOR granted IN SELECT c.oid::regclass AS relation, a.privilege_type, a.grantee \
+           FROM pg_class c, aclexplode(c.relacl) a \
+           WHERE c.oid = to_regclass({table}) AND c.xmin::text::bigint = txid_current() % 4294967296 \
+             AND a.grantee <> c.relowner \
+             AND CASE WHEN a.grantee = 0 THEN true ELSE a.privilege_type <> 'SELECT' AND NOT {spared} END \
+         LOOP EXECUTE format('REVOKE %s ON %s FROM %s', granted.privilege_type, granted.relation, \
+           CASE WHEN granted.grantee = 0 THEN 'PUBLIC' ELSE granted.grantee::regrole::text END); \
+         END LOOP; END",
+        table = text(table)
+    );
+    format!("DO {}", text(&body))
 }
 
 /// Omits the table's owner, administrators, this role, and the groups that give it its privileges.

@@ -47,7 +47,7 @@ pub use privileges::{Privilege, Privileges};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address::url_warnings;
-    pub use crate::exposure::{Grantee, TableAccess};
+    pub use crate::exposure::{Grantee, TableAccess, Writers, create_protected};
     pub use crate::mariadb::packet::RowLimit;
     pub use crate::mariadb::session::{MysqlSession, login_warning};
     pub use crate::names::{

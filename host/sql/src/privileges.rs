@@ -60,10 +60,33 @@ impl Privileges {
         url: &DatabaseUrl,
         clock: &SharedClock,
     ) -> Result<Option<Self>, sqlx::Error> {
+        Self::open(url, true, clock).await
+    }
+
+    /// The same for a database of jobs, whose tables must be named with their schema on PostgreSQL.
+    ///
+    /// # Errors
+    /// As for [`Self::connect`].
+    pub async fn of_jobs(
+        url: &DatabaseUrl,
+        clock: &SharedClock,
+    ) -> Result<Option<Self>, sqlx::Error> {
+        Self::open(url, false, clock).await
+    }
+
+    async fn open(
+        url: &DatabaseUrl,
+        has_log: bool,
+        clock: &SharedClock,
+    ) -> Result<Option<Self>, sqlx::Error> {
         let connection = match url {
             DatabaseUrl::Sqlite(_) => return Ok(None),
             DatabaseUrl::Postgres(url) => {
-                let server = url.locate(clock, LIMIT).await?;
+                let server = if has_log {
+                    url.locate(clock, LIMIT).await?
+                } else {
+                    url.primary(clock, LIMIT).await?
+                };
                 Connection::Postgres(within(clock, LIMIT, server.connect()).await?)
             }
             DatabaseUrl::Mariadb(server) => {

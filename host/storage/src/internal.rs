@@ -218,7 +218,7 @@ pub async fn create_object(store: &Store, id: u64, bytes: Bytes) -> Result<(), S
             let key = FileKey::unchecked(object_key(id));
             let write = on_key(files, &key, move |files, key| {
                 files.publish(
-                    &files.stage(&archive_key("object")?, Cursor::new(bytes))?,
+                    &files.stage_beside(&archive_key("object")?, Cursor::new(bytes), false)?,
                     key,
                 )
             });

@@ -1,4 +1,5 @@
-//! Gives what root creates to the owner of its directory, so that `sudo` cannot lock a service out.
+//! Decides who may use what Aedile creates. The metadata and its backups are private, and what root
+//! creates goes to the owner of its directory, so that `sudo` cannot lock a service out.
 
 use std::fs::File;
 use std::io;
@@ -37,6 +38,15 @@ impl Entry {
             mode: Mode::from_raw_mode(stat.st_mode),
             kind: FileType::from_raw_mode(stat.st_mode),
         })
+    }
+
+    /// The group for which this directory has been opened on purpose. The usual mode 755 opens it for none.
+    fn sharing_group(self) -> Option<Gid> {
+        let has = |bit| self.mode.contains(bit);
+        let is_shared = has(Mode::SGID)
+            || (has(Mode::WGRP) && !has(Mode::SVTX))
+            || (has(Mode::XGRP) && !has(Mode::XOTH));
+        is_shared.then_some(self.group)
     }
 
     /// The mode with which this goes to the owner of `parent`. `None` if it stays as it is.
@@ -81,6 +91,21 @@ pub(crate) fn inherit(parent: impl AsFd, entry: impl AsFd, sharing: Sharing) -> 
     Ok(())
 }
 
+/// Closes a new file to everyone but its owner, and the group with which `directory` is shared.
+pub(crate) fn make_private(directory: impl AsFd, file: impl AsFd) -> io::Result<()> {
+    let (group, entry) = (Entry::of(directory)?.sharing_group(), Entry::of(&file)?);
+    let has_group =
+        group.is_some_and(|group| group == entry.group || fchown(&file, None, Some(group)).is_ok());
+    let kept = if has_group {
+        Mode::RWXU | Mode::RWXG
+    } else {
+        Mode::RWXU
+    };
+    // Some mounts have no modes to change.
+    let _ = fchmod(&file, entry.mode & kept);
+    Ok(())
+}
+
 /// Creates a directory that only its owner can enter, unless the name exists.
 ///
 /// # Errors
@@ -112,17 +137,23 @@ pub fn create_file(path: &Path) -> io::Result<Option<File>> {
     Ok(Some(file))
 }
 
-/// Under root, creates a missing SQLite database as an empty file before SQLite does. SQLite then
-/// gives its side files the same owner and mode.
-pub fn prepare_database(path: &Path) {
-    if is_root() {
-        // SQLite meets the same obstacle, and reports it.
-        let _ = create_file(path);
+/// Creates a missing SQLite database as an empty file before SQLite does. SQLite then gives its side
+/// files the same owner and mode. Beside PicoMQ, which may be another user, it is not private.
+pub fn prepare_database(path: &Path, is_standalone: bool) {
+    // SQLite meets the same obstacles, and reports them.
+    if let Ok(Some(file)) = create_file(path)
+        && is_standalone
+    {
+        let _ = File::open(path.with_file_name("."))
+            .and_then(|directory| make_private(directory, file));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::Sharing::{LikeDirectory, Unchanged, WritingGroup};
     use super::*;
 
@@ -156,6 +187,28 @@ mod tests {
                 mode.map(Mode::from_raw_mode),
                 "{sharing:?} in {parent:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_private_file_opens_only_to_a_group_that_shares_its_directory() {
+        for (of_directory, kept) in [
+            (0o755, 0o600),
+            (0o700, 0o600),
+            (0o1777, 0o600),
+            (0o750, 0o660),
+            (0o775, 0o660),
+            (0o2755, 0o660),
+        ] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let file = File::create(directory.path().join("file")).expect("a file");
+            file.set_permissions(Permissions::from_mode(0o666))
+                .expect("its mode");
+            fs::set_permissions(&directory, Permissions::from_mode(of_directory))
+                .expect("its mode");
+            make_private(File::open(&directory).expect("a handle"), &file).expect("done");
+            let mode = file.metadata().expect("its mode").permissions().mode();
+            assert_eq!(mode & 0o777, kept, "in {of_directory:o}");
         }
     }
 }

@@ -50,7 +50,7 @@ impl Config {
         method.trim().to_ascii_uppercase()
     }
 
-    pub(crate) fn has_header(&self, name: &str) -> bool {
+    fn has_header(&self, name: &str) -> bool {
         self.headers
             .keys()
             .any(|own| own.eq_ignore_ascii_case(name))

@@ -50,7 +50,7 @@ impl Plugin for HttpJob {
             wall,
         };
         if call.is_dry_run {
-            review(host, config, wall)?;
+            check_timeout(config, wall)?;
         }
         if attempt.retry.and_then(|retry| retry.declared) == Some(Declaration::Done) {
             return Ok(once::declare_done(host, &run.id, &call));
@@ -161,14 +161,8 @@ fn name_timeout(mut error: CallError) -> CallError {
     error
 }
 
-/// Finds the mistakes that validation cannot, because it has no limits and no log.
-fn review(host: &impl Host, config: &Config, wall: Duration) -> Result<(), Failure> {
-    if config.has_header("Authorization") || config.has_header("Cookie") {
-        host.warn(
-            "anyone who can read the metadata can read `headers`; move the credential to a secret \
-             header in `http-allow`",
-        );
-    }
+/// Validation cannot find this mistake, because it has no limits.
+fn check_timeout(config: &Config, wall: Duration) -> Result<(), Failure> {
     match config.timeout {
         Some(timeout) if timeout > wall + START_UP => Err(Failure::Reject(format!(
             "`timeout` exceeds the job's `wall` limit; raise that above {}",

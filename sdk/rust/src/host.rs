@@ -58,8 +58,8 @@ pub trait Job {
     fn should_stop(&self) -> bool;
     /// A seed for pseudo-random choices. Rerunning the same tick gives the same seed.
     fn seed(&self) -> u64;
-    /// The next random number. It derives from [`Job::seed`], unless the tick is live and the
-    /// manifest has `"randomness": "unpredictable"`. Needs Aedile 0.1.4.
+    /// The next random number. It is unpredictable in a live tick, and derives from [`Job::seed`] in a
+    /// dry run. Needs Aedile 0.1.4.
     fn random(&self) -> u64 {
         self.seed()
     }
@@ -160,9 +160,9 @@ pub trait State {
     fn stream(&self, id: StreamId) -> Option<Stream>;
     /// Registered nodes by id.
     fn nodes(&self, after: Option<NodeId>, limit: u32) -> Vec<Node>;
-    /// The value of a key. Any key may be read.
+    /// The value of a key. A key that the job may not read, such as another job's, ends the tick.
     fn kv_get(&self, key: &str) -> Option<Vec<u8>>;
-    /// Entries whose key starts with `prefix`, in byte order.
+    /// Entries whose key starts with `prefix`, in byte order, without those that the job may not read.
     fn kv_scan(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<KvEntry>;
     /// Like [`State::kv_scan`], but returns only the keys.
     fn kv_keys(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<String>;

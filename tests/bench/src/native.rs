@@ -126,15 +126,20 @@ impl State for Native {
         self.host.borrow_mut().nodes(after, page(limit))
     }
     fn kv_get(&self, key: &str) -> Option<Vec<u8>> {
-        self.host.borrow_mut().kv_get(key)
+        self.host
+            .borrow_mut()
+            .kv_get(key)
+            .expect("the job may read its keys")
     }
     fn kv_scan(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<KvEntry> {
         let mut host = self.host.borrow_mut();
         host.kv_scan(prefix, after, page(limit), usize::MAX)
+            .expect("the job may read its keys")
     }
     fn kv_keys(&self, prefix: &str, after: Option<&str>, limit: u32) -> Vec<String> {
         let mut host = self.host.borrow_mut();
         host.kv_keys(prefix, after, page(limit), usize::MAX)
+            .expect("the job may read its keys")
     }
 }
 

@@ -178,7 +178,7 @@ async fn a_host_list_skips_read_only_hosts_and_follows_a_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_are_verified_or_a_warning_says_why_not() {
+async fn the_systems_authorities_are_trusted_only_by_name() {
     let (ours, other) = (Certificates::generate(), Certificates::generate());
     let mut server = Cluster::start().await.unwrap();
     let env = Environment::at(server.maintenance_url(), 1, 0).await;
@@ -188,10 +188,9 @@ async fn certificates_are_verified_or_a_warning_says_why_not() {
         ("system", "", right, 0, ""),
         ("system", "", wrong, 3, "certificate"),
         ("system", "&sslmode=verify-ca", right, 2, "verify-full"),
-        (wrong, "&sslmode=require", wrong, 0, "does not verify"),
-        (wrong, "&sslmode=verify-full", right, 0, "in addition"),
-        (wrong, "&sslmode=verify-ca", wrong, 3, "certificate"),
-        (right, "&sslmode=verify-full", right, 0, ""),
+        ("system", "&sslmode=require", right, 2, "verify-full"),
+        (wrong, "&sslmode=verify-full", right, 3, "certificate"),
+        (right, "&sslmode=verify-full", wrong, 0, ""),
     ] {
         let url = format!("{}?sslrootcert={root}{mode}", env.url());
         let output = binary::run_with(

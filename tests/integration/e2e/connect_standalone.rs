@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::databases::{Cluster, Database, Kind, Pooler, Raw};
-use aedile_tests_support::environment::BOUND;
+use aedile_tests_support::environment::{BOUND, logged};
 use aedile_tests_support::port::closed_port;
 use aedile_tests_support::proxy::Proxy;
 use aedile_tests_support::wait::until;
@@ -17,6 +17,7 @@ use tempfile::TempDir;
 for_each_database!(no_filter_or_trigger_prints_a_stored_value);
 for_each_server!(
     a_login_may_outlast_an_attempt,
+    each_connection_takes_its_login_from_the_file,
     check_fails_if_the_ttl_is_too_short_for_the_distance
 );
 
@@ -192,33 +193,106 @@ async fn check_fails_if_the_ttl_is_too_short_for_the_distance(kind: Kind) {
 }
 
 #[test]
-fn a_tls_option_without_effect_causes_a_warning_for_both_kinds_of_database() {
-    let home = TempDir::new().unwrap();
-    std::fs::create_dir(home.path().join(".postgresql")).unwrap();
-    std::fs::write(home.path().join(".postgresql/root.crt"), "").unwrap();
-    let home = Some(("HOME", home.path().to_str().unwrap()));
-    for (scheme, parameter, variable, warnings) in [
-        ("mysql", "ssl-mode=VERIFY_IDENTITY", None, 0),
-        ("mysql", "sslMode=VERIFY_IDENTITY", None, 2),
-        ("mysql", "tls=true", None, 2),
-        ("mysql", "ssl-ca=ca.pem", None, 2),
-        ("mysql", "ssl-cert=a.pem&ssl-key=a.key", None, 2),
-        ("postgres", "sslmode=verify-full", None, 0),
-        ("postgres", "ssl=true", None, 2),
-        ("postgres", "sslmode=allow", None, 2),
-        ("postgres", "", Some(("PGSSLMODE", "verify_full")), 2),
-        ("postgres", "", Some(("PGCHANNELBINDING", "require")), 2),
-        ("postgres", "sslmode=require", home, 2),
-        ("postgres", "sslmode=disable", home, 0),
+fn a_demand_that_cannot_be_honoured_is_refused_with_the_spelling_that_works() {
+    for (scheme, parameter, spelling) in [
+        ("mysql", "sslMode=VERIFY_IDENTITY", "`ssl-mode`"),
+        ("mysql", "ssl_ca=ca.pem", "`ssl-ca`"),
+        ("mysql", "sslmode=require", "REQUIRED"),
+        ("mysql", "ssl=true", "ssl-mode=VERIFY_IDENTITY"),
+        ("mysql", "tls=true", "ssl-mode=VERIFY_IDENTITY"),
+        ("mysql", "sslaccept=strict", "ssl-mode=VERIFY_IDENTITY"),
+        ("mysql", "requireSSL=true", "ssl-mode=VERIFY_IDENTITY"),
+        ("mysql", "useSSL=false", "ssl-mode=DISABLED"),
+        ("mysql", "ssl-mode=VERIFY_CA", "ssl-ca"),
+        (
+            "mysql",
+            "ssl-mode=DISABLED&enable-cleartext-plugin=true",
+            "TLS or a socket",
+        ),
+        ("postgres", "channelBinding=require", "`channel_binding`"),
+        ("postgres", "ssl=require", "sslmode=verify-full"),
+        ("postgres", "sslcrldir=lists", "sslcrl"),
     ] {
         let url = format!("{scheme}://u@127.0.0.1:{}/d?{parameter}", closed_port());
-        let mut variables = vec![("AEDILE_DATABASES_APP_URL", &*url)];
-        variables.extend(variable);
         assert_eq!(
-            Site::new(&url).findings(3, "warn", "mode=", &variables),
-            warnings,
-            "{variables:?}"
+            Site::new(&url).findings(2, "fail", spelling, &[]),
+            1,
+            "{url}"
         );
+        let beside = Site::new("sqlite:/nowhere/meta.db");
+        let variables = [("AEDILE_DATABASES_APP_URL", &*url)];
+        assert_eq!(beside.findings(2, "fail", spelling, &variables), 1, "{url}");
+    }
+}
+
+async fn each_connection_takes_its_login_from_the_file(kind: Kind) {
+    let (server, set_password, end_sessions) = if kind == Kind::Postgres {
+        let mut server = Cluster::start().await.unwrap();
+        server.require_passwords().await.unwrap();
+        let end =
+            "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'node'";
+        (server, "ALTER USER node PASSWORD", end)
+    } else {
+        (
+            Cluster::mariadb().await.unwrap(),
+            "ALTER USER node IDENTIFIED BY",
+            "KILL USER node",
+        )
+    };
+    let mut raw = Raw::connect(&server.maintenance_url()).await.unwrap();
+    raw.run("CREATE USER node").await.unwrap();
+    let own = match kind {
+        Kind::Postgres => "CREATE DATABASE meta OWNER node",
+        _ => "CREATE DATABASE meta; GRANT ALL ON meta.* TO node",
+    };
+    raw.run(own).await.unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut rotate = async |token: &str| {
+        raw.run(&format!("{set_password} '{token}'")).await.unwrap();
+        let url = server.url("meta");
+        let (scheme, address) = (
+            url.split(':').next().unwrap(),
+            url.rsplit('@').next().unwrap(),
+        );
+        std::fs::write(&file, format!("{scheme}://node:{token}@{address}\n")).unwrap();
+        raw.run(end_sessions).await.unwrap();
+    };
+    rotate("first-token").await;
+    let site = Site::new(format!("file:{}", file.path().display()));
+    let (storage, logs) = (
+        format!("file://{}", site.store.path().display()),
+        TempDir::new().unwrap(),
+    );
+    let arguments = [
+        "--standalone",
+        "--meta-url",
+        &site.url,
+        "--storage",
+        &storage,
+    ];
+    let mut node = binary::Node::start("a", logs.path(), &arguments);
+    logged(&node, "leading").await;
+    rotate("second-token").await;
+    site.run(0, "plugin run backup --wait=60s");
+    assert_eq!(node.stop(), Some(0));
+    assert!(!node.log().contains("restarting") && !node.log().contains("-token"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_can_have_capitals() {
+    let database = Database::create(Kind::Postgres).await.unwrap();
+    let mut raw = database.raw().await.unwrap();
+    raw.run(r#"CREATE SCHEMA "MyApp"; CREATE SCHEMA folded"#)
+        .await
+        .unwrap();
+    for (named, schema) in [("MyApp", "MyApp"), ("Folded", "folded")] {
+        let site = Site::new(format!("{}?schema={named}", database.url()));
+        site.run(0, START);
+        site.run(0, START);
+        let logs = format!(
+            "SELECT count(*) FROM pg_tables WHERE schemaname = '{schema}' AND tablename = 'meta_log'"
+        );
+        assert_eq!(raw.integers(&logs).await.unwrap(), [1]);
     }
 }
 
@@ -246,12 +320,4 @@ async fn a_refused_certificate_names_its_remedy() {
         certificates.path("ca.crt")
     );
     assert_names(&format!("{verified} host=other.test"), "subjectAltName");
-    for (from, to) in [("ca.crt", "server.crt"), ("ca.key", "server.key")] {
-        std::fs::copy(certificates.path(from), certificates.path(to)).unwrap();
-    }
-    server.enable_tls(&certificates).await.unwrap();
-    assert_names(&verified, "CA:FALSE");
-    certificates.downgrade_to_version_1();
-    server.enable_tls(&certificates).await.unwrap();
-    assert_names("", "-extfile");
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use aedile_tests_support::binary;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::guests::guest;
 use aedile_tests_support::plugin_cli::{IDLE, PluginCli, plugin};
@@ -209,6 +210,24 @@ async fn an_invalid_signature_is_refused_and_a_valid_one_recorded() {
     cli.refuses(6, &args, &["is refused"]).await;
     let args = ["deploy", &file, "--sign-file", "/nowhere.minisig"];
     cli.refuses(2, &args, &["/nowhere.minisig"]).await;
+
+    // Trusted keys demand a signature by themselves, and `check` finds a module that lacks one.
+    cli.refuses(
+        6,
+        &["deploy", &file, "--trusted-keys", &key],
+        &["is refused"],
+    )
+    .await;
+    let (storage, url) = (cli.env.storage(), cli.env.url());
+    let site = [
+        ("AEDILE_META_URL", url),
+        ("AEDILE_STORAGE", &storage),
+        ("AEDILE_TRUSTED_KEYS", &key),
+    ];
+    let lenient = [&site[..], &[("AEDILE_REQUIRE_SIGNATURE", "false")]].concat();
+    binary::json_with(0, &["plugin", "deploy", &file, "--json"], &lenient);
+    binary::json_with(0, &["check", "--json"], &lenient);
+    binary::json_with(6, &["check", "--json"], &site);
 
     let signature = signer.sign_file(std::path::Path::new(&file), "for the cluster");
     let done = cli.json(0, &required);

@@ -353,6 +353,19 @@ fn the_archive_installs_as_the_guide_says() {
         assert!(path.metadata().unwrap().len() > 0, "{file}");
         assert_eq!(mode(&path), 0o644, "{file}");
     }
+    let notices =
+        std::fs::read_to_string(prefix.join("share/doc/aedile/THIRD-PARTY-NOTICES")).unwrap();
+    // Libraries of the host and of the guests, and the MIT, BSD and ISC licences.
+    for text in [
+        "\nring v",
+        "\nwit-bindgen v",
+        "free of charge",
+        "in binary form",
+        "with or without fee",
+    ] {
+        assert!(notices.contains(text), "{text}");
+    }
+    assert!(!notices.contains("stateright"), "only the tests use it");
     let aedile = bin.join("aedile");
     assert_eq!(mode(&aedile), 0o755);
     assert!(!passes(program("readelf").arg("--sections").arg(&aedile)).contains(".symtab"));

@@ -29,6 +29,7 @@ mod installation;
 mod interface;
 mod jobs;
 mod jobs_file;
+mod leaks;
 mod lease;
 mod leftovers;
 mod log_output;

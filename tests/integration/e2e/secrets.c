@@ -27,11 +27,30 @@ static bool draw(aedile_report_t *report) {
     return true;
 }
 
+/* Reports the values of the key or the prefix that follows a colon in the input. */
+static bool peek(aedile_report_t *report) {
+    plugin_string_t input;
+    aedile_maintenance_run_input(&input);
+    uint8_t *start = (uint8_t *)memchr(input.ptr, ':', input.len) + 1;
+    plugin_string_t key = {start, input.ptr + input.len - 1 - start};
+    aedile_buffer_t values = {0};
+    aedile_add(&values, "[");
+    plugin_list_u8_t value;
+    aedile_maintenance_state_list_kv_entry_t page = {0};
+    if (wants("scan:")) aedile_maintenance_state_kv_scan(&key, NULL, 100, &page);
+    else if (aedile_maintenance_state_kv_get(&key, &value)) aedile_add_bytes(&values, value.ptr, value.len);
+    for (size_t at = 0; at < page.len; at++) aedile_add_bytes(&values, page.ptr[at].value.ptr, page.ptr[at].value.len);
+    aedile_add(&values, "]");
+    report->summary = aedile_text(&values);
+    return true;
+}
+
 bool exports_aedile_maintenance_maintenance_tick(aedile_report_t *report, aedile_failure_t *failure) {
     *report = (aedile_report_t){0};
     plugin_string_t plugin;
     aedile_maintenance_job_plugin(&plugin);
     if (plugin.len == 4 && memcmp(plugin.ptr, "dice", 4) == 0) return draw(report);
+    if (wants("get:") || wants("scan:")) return peek(report);
 
     aedile_buffer_t key = aedile_own_key("saved");
     plugin_list_u8_t saved;

@@ -1,4 +1,4 @@
-//! What only a live tick gets: named secrets and unpredictable random numbers.
+//! What a live tick gets: named secrets, unpredictable random numbers, and no other job's keys.
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
@@ -316,8 +316,34 @@ async fn distinct_draws(manifest: Value) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_numbers_repeat_unless_the_manifest_says_otherwise() {
-    assert_eq!(distinct_draws(json!({"name": "dice"})).await, 1);
-    let manifest = json!({"name": "dice", "randomness": "unpredictable"});
+async fn random_numbers_never_repeat_whatever_the_manifest_says() {
+    assert_eq!(distinct_draws(json!({"name": "dice"})).await, 3);
+    let manifest = json!({"name": "dice", "randomness": "repeatable"});
     assert_eq!(distinct_draws(manifest).await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keys_of_another_job_need_a_grant() {
+    let site = Site::with_module().await;
+    let _node = site.node("a").await;
+    site.json(0, "plugin deploy DIR/job.wasm --grant GRANTS --wait");
+    site.json(0, "plugin keys set job own mine");
+    site.json(0, "plugin keys set cleaner theirs yours");
+    site.run(0, "get:aedile/kv/job/own", "[mine]");
+    site.run(0, "scan:aedile/kv/", "[mine]");
+    for input in [
+        "get:aedile/kv/cleaner/theirs",
+        "get:aedile/kv/cleaner/unset",
+        "scan:aedile/kv/cleaner/t",
+    ] {
+        site.run(6, input, "state.read:aedile/kv/cleaner/");
+    }
+    site.run(6, "scan:aedile/plugin/", "state.read:aedile/plugin/");
+
+    site.json(2, "plugin grant job state.read");
+    site.json(0, "plugin grant job state.read:aedile/kv/cleaner/ --wait");
+    site.run(0, "get:aedile/kv/cleaner/theirs", "[yours]");
+    site.run(0, "scan:aedile/kv/", "[yoursmine]");
+    site.json(0, "plugin revoke job state.read --wait");
+    site.run(6, "get:aedile/kv/cleaner/theirs", "state.read");
 }

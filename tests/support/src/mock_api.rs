@@ -36,7 +36,10 @@ impl Api {
     }
 
     /// The next request, whenever it comes.
-    pub(crate) async fn accept(&self) -> std::io::Result<Request> {
+    ///
+    /// # Errors
+    /// The client disconnects first.
+    pub async fn accept(&self) -> std::io::Result<Request> {
         let mut stream = BufReader::new(self.0.accept().await?.0);
         let mut text = String::new();
         while stream.read_line(&mut text).await? > 2 {}

@@ -11,10 +11,12 @@ use aedile_runtime::internal::{
 };
 use aedile_runtime::{PluginStatus, RunLimits};
 use axum::extract::State;
+use axum::response::Response;
 use serde::Serialize;
 
 use super::name::Name;
-use crate::response::{Json, Problem};
+use crate::audience::Audience;
+use crate::response::Problem;
 use crate::state::AppState;
 
 /// Maximum number of suggestions for an unknown name.
@@ -143,8 +145,8 @@ pub(super) struct Plugins {
 }
 
 /// `GET /api/v1/plugins`.
-pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<Plugins> {
-    Json(Plugins {
+pub(super) async fn list(State(app): State<Arc<AppState>>, audience: Audience) -> Response {
+    audience.show(Plugins {
         plugins: describe(&app, |_| true),
     })
 }
@@ -153,9 +155,10 @@ pub(super) async fn list(State(app): State<Arc<AppState>>) -> Json<Plugins> {
 pub(super) async fn one(
     State(app): State<Arc<AppState>>,
     Name(name): Name,
-) -> Result<Json<Plugin>, Problem> {
+    audience: Audience,
+) -> Result<Response, Problem> {
     let found = describe(&app, |known| known == name).pop();
-    found.map(Json).ok_or_else(|| unknown(&name, names(&app)))
+    Ok(audience.show(found.ok_or_else(|| unknown(&name, names(&app)))?))
 }
 
 /// The revisions of a plugin.
@@ -171,12 +174,13 @@ pub(super) struct History {
 pub(super) async fn history(
     State(app): State<Arc<AppState>>,
     Name(name): Name,
-) -> Result<Json<History>, Problem> {
+    audience: Audience,
+) -> Result<Response, Problem> {
     require_plugin(&app, &name)?;
     let state = app.observer.log().view().state.clone();
     let mut revisions = control::history(&state, &name);
     revisions.reverse();
-    Ok(Json(History {
+    Ok(audience.show(History {
         revisions: revisions
             .into_iter()
             .map(|found| Revision::new(&state, &name, found))

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::actions::{Done, author, editor};
 use super::name::Name;
 use super::runs::limit;
+use crate::audience::Audience;
 use crate::response::{Json, Problem};
 use crate::state::AppState;
 
@@ -211,6 +212,7 @@ pub(super) async fn approve(
 /// `GET /api/v1/requested-runs`.
 pub(super) async fn list(
     State(app): App,
+    audience: Audience,
     query: Result<Query<RequestedQuery>, QueryRejection>,
 ) -> Result<Json<RequestedRuns>, Problem> {
     let Query(query) = query?;
@@ -220,13 +222,22 @@ pub(super) async fn list(
         offset: query.offset,
         limit: limit(query.limit)?,
     };
-    let RequestPage { requests, more } = request_page(app.observer.log(), filter).await?;
+    let RequestPage { mut requests, more } = request_page(app.observer.log(), filter).await?;
+    for request in &mut requests {
+        audience.mask_input(request);
+    }
     Ok(Json(RequestedRuns { requests, more }))
 }
 
 /// `GET /api/v1/requested-runs/{request}`.
-pub(super) async fn one(State(app): App, Name(id): Name) -> Result<Json<RequestedRun>, Problem> {
-    Ok(Json(queue(&app).find(&id).await?))
+pub(super) async fn one(
+    State(app): App,
+    Name(id): Name,
+    audience: Audience,
+) -> Result<Json<RequestedRun>, Problem> {
+    let mut request = queue(&app).find(&id).await?;
+    audience.mask_input(&mut request);
+    Ok(Json(request))
 }
 
 /// `POST /api/v1/requested-runs/{request}/cancel`.

@@ -55,6 +55,9 @@ function show() {
 
 const headers = (more) => (state.token ? { Authorization: `Bearer ${state.token}`, ...more } : { ...more });
 
+// Whether this node shows settings and logs only with a token that the page does not have.
+const lacksToken = () => Boolean(state.overview?.writes) && !state.token;
+
 async function ask(path, signal) {
   const response = await fetch(`/api/v1/${path}`, { headers: headers(), signal });
   if (response.status === 401) locked();
@@ -94,7 +97,7 @@ function runsQuery() {
 const requestedDetails = new Map();
 
 const loadDetail = ({ run, ended }) => quietly((async () => {
-  if (requestedDetails.get(run) === ended) return;
+  if (lacksToken() || requestedDetails.get(run) === ended) return;
   requestedDetails.set(run, ended);
   try {
     state.details.set(run, await ask(`runs/${encodeURIComponent(run)}`));
@@ -133,6 +136,7 @@ const loadLeases = () => quietly((async () => {
 })());
 
 async function loadPlugin(name) {
+  if (lacksToken()) return;
   try {
     state.history.set(name, (await ask(`plugins/${name}/history`)).revisions);
     const [plugin, keys] = await Promise.all([ask(`plugins/${name}`), ask(`plugins/${name}/keys`)]);
@@ -209,6 +213,7 @@ async function unlock() {
   sessionStorage.setItem('token', given);
   show();
   connect();
+  if (state.link === 'live') loadPage();
   return true;
 }
 
@@ -246,6 +251,7 @@ const act = {
   requested: createRequested(api),
   run: createRunPage(api),
   unlock,
+  lacksToken,
   lock() {
     sessionStorage.removeItem('token');
     state.token = null;

@@ -14,6 +14,7 @@ import { bytes, clock, count, moment, number, span } from './text.js';
 /**
  * @typedef {object} Context
  * @property {(entry: Entry) => Record<string, any> | undefined} detail Loads it if necessary.
+ * @property {(() => void) | null} unlock Null unless the details need a token that the page lacks.
  * @property {(plugin: string) => number | null | undefined} revision The one that runs now.
  * @property {((id: string, warnings: string[]) => void) | null} retry Null if the node accepts no changes.
  */
@@ -84,13 +85,16 @@ const log = ({ log: lines = [], log_left_out: omitted = 0 }) => (lines.length ==
  * @param {Context} context
  */
 function attempt(entry, run, context) {
-  const detail = context.detail(entry);
+  const detail = context.unlock ? undefined : context.detail(entry);
+  const placeholder = context.unlock
+    ? h('button', { class: 'quiet', onclick: context.unlock }, 'Unlock to see the log')
+    : h('p', { class: 'calm' }, 'Loading…');
   const isLatest = entry === run.entries[0];
   return h('li', { key: entry.run },
     run.entries.length > 1 && h('p', null, !isLatest && entry.outcome === 'retry' ? chip('warn', 'failed') : chip(...outcomeOf(entry)), ' ',
       h('small', { class: 'calm' }, `${moment(entry.started)} on ${entry.node}, for ${span(entry.ended - entry.started)}`)),
     !isLatest && entry.summary && h('p', { class: 'summary' }, entry.summary),
-    detail ? [entryFacts(entry, detail), log(detail)] : h('p', { class: 'calm' }, 'Loading…'));
+    detail ? [entryFacts(entry, detail), log(detail)] : placeholder);
 }
 
 /**

@@ -309,6 +309,7 @@ function doubt(s) {
 
 const runContext = (s, act) => ({
   now: now(s), open: s.open, toggle: act.toggle, detail: act.detail, retry: s.overview.writes ? act.requested.retry : null,
+  unlock: act.lacksToken() ? act.unlock : null,
   revision: (plugin) => s.roster.byName.get(plugin)?.revision,
 });
 
@@ -377,8 +378,14 @@ function named(s) {
     })));
 }
 
+const lockedPanel = (act) => h('section', { class: 'panel locked', key: 'locked' },
+  h('h2', null, 'Admin token required'),
+  h('p', null, 'Enter the token that was set with --admin-token-file or AEDILE_ADMIN_TOKEN.'),
+  h('button', { class: 'main', onclick: act.unlock }, 'Unlock'));
+
 // The top of a job's page and of its runs' pages, followed by `rest`.
 function jobPage(s, act, rest) {
+  if (act.lacksToken()) return lockedPanel(act);
   const settings = s.settings.get(s.plugin);
   const error = s.pluginErrors.get(s.plugin);
   if (!settings && !error) return h('p', { class: 'loading', key: 'loading' }, 'Loading…');
@@ -450,12 +457,7 @@ const PAGES = {
 };
 
 export function page(s, act) {
-  if (s.link === 'locked') {
-    return h('section', { class: 'panel locked' },
-      h('h2', null, 'Admin token required'),
-      h('p', null, 'Enter the token that was set with --admin-token-file or AEDILE_ADMIN_TOKEN.'),
-      h('button', { class: 'main', onclick: act.unlock }, 'Unlock'));
-  }
+  if (s.link === 'locked') return lockedPanel(act);
   if (!s.overview) {
     return h('p', { class: 'loading' }, s.link === 'lost' ? lost(s) : 'Connecting…');
   }

@@ -35,11 +35,11 @@ async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
     match task {
         Task::Apply(change, author) => {
             let cluster = cluster(&config, Some(&change))?;
-            output::json(&masked(cluster.apply(change, &author).await?))
+            output::json_in_full(&masked(cluster.apply(change, &author).await?))
         }
         Task::DryRun(change, author) => {
             let cluster = cluster(&config, Some(&change))?;
-            output::json(&masked(cluster.dry_run(change, &author).await?))
+            output::json_in_full(&masked(cluster.dry_run(change, &author).await?))
         }
         Task::Export(plugin) => {
             let (_, exported) = cluster(&config, None)?.export(&plugin).await?;

@@ -8,12 +8,15 @@ use super::{Config, ConfigError};
 use crate::settings;
 
 impl Config {
-    /// The trusted signing keys, and whether a signature is required.
+    /// The trusted signing keys. With any, a signature is required by default.
     pub(crate) fn trust(&self) -> Result<Trust, ConfigError> {
         let text = self.text(settings::TRUSTED_KEYS).unwrap_or_default();
         let keys = TrustedKeys::parse(text)
             .map_err(|error| self.invalid(settings::TRUSTED_KEYS, with_cause(&error)))?;
-        let required = self.switch(settings::REQUIRE_SIGNATURE)?;
+        let required = match self.text(settings::REQUIRE_SIGNATURE) {
+            Some(_) => self.switch(settings::REQUIRE_SIGNATURE)?,
+            None => !keys.is_empty(),
+        };
         Trust::new(keys, required)
             .map_err(|error| self.invalid(settings::REQUIRE_SIGNATURE, error.to_string()))
     }

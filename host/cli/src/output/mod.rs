@@ -122,8 +122,21 @@ pub(crate) fn heading(text: &str) {
     line(text);
 }
 
-/// Print a value as JSON.
+/// Prints a value as JSON, with the credentials in its configurations masked.
 pub(crate) fn json(value: &impl Serialize) -> anyhow::Result<()> {
+    let plain = serde_json::to_value(value)?;
+    let mut masked = plain.clone();
+    aedile_engine::credentials::mask_report(&mut masked);
+    // Only the original has its fields in their declared order.
+    if masked == plain {
+        json_in_full(value)
+    } else {
+        json_in_full(&masked)
+    }
+}
+
+/// Prints a value as JSON, for an export or for a client that has the admin token.
+pub(crate) fn json_in_full(value: &impl Serialize) -> anyhow::Result<()> {
     line(&serde_json::to_string_pretty(value)?);
     Ok(())
 }

@@ -16,6 +16,8 @@ pub(crate) enum AbortReason {
     Limit(LimitName, String),
     #[error("the host failed: {0}")]
     Host(String),
+    #[error("{0}")]
+    Denied(String),
     #[error("`{0}` is not available during configuration validation")]
     UnavailableInValidation(&'static str),
 }
@@ -25,6 +27,7 @@ impl From<Fatal> for AbortReason {
         match fatal {
             Fatal::LeaseLost => Self::LeaseLost,
             Fatal::Failed(text) => Self::Host(sanitize(&text)),
+            Fatal::Denied(text) => Self::Denied(sanitize(&text)),
             Fatal::Limit(which, detail) => Self::Limit(which, sanitize(&detail)),
         }
     }
@@ -35,6 +38,7 @@ impl From<AbortReason> for TickEnd {
         match reason {
             AbortReason::LeaseLost => Self::LeaseLost,
             AbortReason::Limit(which, detail) => Self::Limit { which, detail },
+            AbortReason::Denied(reason) => Self::Reject { reason },
             AbortReason::Host(text) => Self::HostError(text),
             AbortReason::UnavailableInValidation(_) => Self::Trap {
                 message: reason.to_string(),

@@ -118,6 +118,7 @@ async fn run_in_store(
     call: Call,
     mut context: Context,
 ) -> CallOutcome {
+    context.mask_configuration();
     context.update_mask();
     let _running = shared.ticker.as_ref().map(Ticker::begin_call);
     let watchdog = Watchdog {
@@ -183,10 +184,10 @@ fn unmasked_text(end: &mut Result<Returned, TickEnd>) -> Option<&mut String> {
     match end {
         Ok(Returned::Tick(Ok(report))) => Some(&mut report.summary),
         Ok(Returned::Tick(Err(Failure::Retry(retry)))) => Some(&mut retry.reason),
-        Ok(Returned::Tick(Err(Failure::Reject(text))))
+        Ok(Returned::Tick(Err(Failure::Reject(text))) | Returned::Config(Err(text)))
         | Err(TickEnd::Limit { detail: text, .. } | TickEnd::HostError(text)) => Some(text),
-        // Validation has no secrets, and a trap quotes lines that are already masked.
-        Ok(Returned::Config(_)) | Err(_) => None,
+        // A trap quotes lines that are already masked.
+        Ok(Returned::Config(Ok(()))) | Err(_) => None,
     }
 }
 

@@ -433,10 +433,11 @@ fn canary(
 }
 
 /// Adopts another cluster's record, except for what this cluster's operators must decide:
-/// destructive grants, the lease, and whether the plugin is enabled.
+/// the grants that need consent, the lease, and whether the plugin is enabled.
 fn adopt(mut record: Record, before: Option<&Record>) -> Record {
     record.grants.retain(|name| {
-        name.parse().is_ok_and(|grant: Grant| !grant.destructive())
+        name.parse()
+            .is_ok_and(|grant: Grant| !grant.needs_consent())
             || before.is_some_and(|before| before.grants.contains(name))
     });
     record.canary = 0;

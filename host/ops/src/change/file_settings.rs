@@ -124,7 +124,9 @@ impl FileSettings {
 }
 
 fn is_destructive(grant: &str) -> bool {
-    grant.parse().is_ok_and(|grant: Grant| grant.destructive())
+    grant
+        .parse()
+        .is_ok_and(|grant: Grant| grant.needs_consent())
 }
 
 fn overlaps_picomq(prefix: &str) -> bool {

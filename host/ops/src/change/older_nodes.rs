@@ -25,6 +25,8 @@ const RETRIES: Release = [0, 1, 5];
 const HOLDS: Release = [0, 2, 0];
 /// The first release that knows `idempotent`.
 const IDEMPOTENCE: Release = [0, 2, 0];
+/// The first release that knows the grant `state.read`.
+const STATE_READ: Release = [0, 2, 0];
 
 /// Fails if a built-in job would hold its run, and a node would carry that run out instead.
 pub(crate) async fn check_hold(log: &Log, report: &Report) -> Result<(), Error> {
@@ -149,6 +151,16 @@ fn gaps(report: &Report) -> Vec<(Release, &'static str)> {
         gaps.push((
             SECRETS,
             "cannot load a module that imports `secrets` or `health`",
+        ));
+    }
+    if record
+        .grants
+        .iter()
+        .any(|text| text.parse() == Ok(Grant::StateRead))
+    {
+        gaps.push((
+            STATE_READ,
+            "cannot load a revision with the grant `state.read`",
         ));
     }
     if report.changes_lease {

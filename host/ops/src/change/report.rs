@@ -1,8 +1,9 @@
 //! The result of a change.
 
 use aedile_engine::Grant;
+use aedile_engine::credentials::keys_with_tokens;
 use aedile_runtime::control::{ModuleRef, Record};
-use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of};
+use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of, module_of};
 use aedile_runtime::plan::{DataSource, NotExercised, TickReport};
 use aedile_runtime::{Plan, RunLimits};
 use serde::Serialize;
@@ -260,6 +261,8 @@ impl Report {
         };
         self.notes.extend(notable.filter_map(note));
         self.notes.extend(passed.remarks);
+        self.notes
+            .extend(credential_warnings(&self.plugin, &self.record));
         self.not_exercised = passed.not_exercised;
         self.first_tick = Some(passed.plan);
         self.preflight = Some(passed.report);
@@ -338,4 +341,26 @@ pub(crate) fn added_destructive(previous: Option<&Record>, record: &Record) -> V
         .filter_map(|name| name.parse().ok())
         .filter(Grant::destructive)
         .collect()
+}
+
+/// One warning for each setting that holds a credential, with the place where that belongs.
+fn credential_warnings<'a>(
+    plugin: &'a str,
+    record: &'a Record,
+) -> impl Iterator<Item = String> + 'a {
+    let module = (record.module == ModuleRef::Embedded).then(|| module_of(plugin));
+    keys_with_tokens(&record.config).filter_map(move |key| {
+        let remedy = match (module, key) {
+            // A notifier's own warning covers any path.
+            (Some("notify"), "url") => return None,
+            (Some("http"), "url") => "move it to `@url` in `http-allow`",
+            (Some("http"), _) => "move the credential to a secret header in `http-allow`",
+            (Some("sql" | "row-ttl"), _) => {
+                "keep the credential in the database, or let an `http` job send it as a secret header of `http-allow`"
+            }
+            _ => "move the credential to a named secret",
+        };
+        let key = key.escape_debug();
+        Some(format!("warning: anyone who can read the metadata can read `{key}`; {remedy}"))
+    })
 }

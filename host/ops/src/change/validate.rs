@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aedile_clock::Workers;
+use aedile_engine::credentials::conceal;
 use aedile_engine::{Engine, Inspection, LoadError, Plugin, TickEnd};
 use aedile_runtime::PluginSettings;
 use aedile_runtime::control::Record;
@@ -37,6 +38,7 @@ pub(crate) async fn check_manifest(
             .run(move || schema::check(&schema, &config))
             .await
             .map_err(|error| Error::Backend(error.into()))?
+            .map_err(|fault| conceal(&fault.to_string(), &settings.config))
             .map_err(Error::refused(&name))?;
     }
     Ok(settings)

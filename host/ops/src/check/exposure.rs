@@ -1,4 +1,4 @@
-//! Reports the other database roles that can use the cluster's tables.
+//! Reports the other database roles that can use Aedile's tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,6 +78,49 @@ pub(super) async fn check(
         match concern {
             Concern::Exposed => findings.warn(TOPIC, format!("{text}; {risk}"), fix),
             Concern::Expected => findings.ok(TOPIC, text),
+        }
+    }
+}
+
+/// Reports who can use the table of transaction keys in a database of jobs.
+pub(super) fn of_key_table(
+    subject: &str,
+    grants: Result<Vec<(Grantee, TableAccess)>, String>,
+    findings: &mut Findings,
+) {
+    let grants = match grants {
+        Ok(grants) => strongest(grants),
+        Err(error) => {
+            let text = format!("{subject}: the privileges of other roles are unverified: {error}");
+            return findings.warn(TOPIC, text, "");
+        }
+    };
+    let mut groups: BTreeMap<_, BTreeSet<Grantee>> = BTreeMap::new();
+    for (grantee, access) in grants {
+        // A login may be another job's, or a backup's.
+        let is_login = matches!(grantee, Grantee::Login(_));
+        groups
+            .entry((is_login, access))
+            .or_default()
+            .insert(grantee);
+    }
+    for ((is_login, access), grantees) in groups {
+        let verb = match access {
+            TableAccess::Read => "read",
+            TableAccess::Write => "write",
+        };
+        let text = format!(
+            "{subject}: {} can {verb} aedile_transaction_key",
+            names(&grantees)
+        );
+        if is_login {
+            findings.ok(TOPIC, text);
+        } else {
+            findings.warn(
+                TOPIC,
+                text,
+                "unless a job or a backup connects that way, REVOKE those privileges",
+            );
         }
     }
 }

@@ -1,21 +1,46 @@
-//! Checks that the store has the modules that are deployed.
+//! Checks that the store has the modules that are deployed, and that this node would trust them.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use aedile_runtime::control::{self, ModuleRef};
+use aedile_runtime::control::{self, ModuleRef, StoredModule};
 use aedile_runtime::internal::Versions;
 use aedile_state::State;
 use aedile_storage::{ModuleError, Store};
+use aedile_supply::Trust;
 
 use super::Findings;
 use crate::{ErrorKind, describe};
 
 const TOPIC: &str = "plugins";
 
+/// Why a module cannot be loaded.
+struct Fault {
+    reason: String,
+    /// `None` if it may pass.
+    remedy: Option<(ErrorKind, &'static str)>,
+}
+
+async fn load(stored: &StoredModule, store: &Store, trust: &Trust) -> Result<(), Fault> {
+    let read = async { store.module(&stored.digest.parse()?, stored.size).await };
+    let module = read.await.map_err(|error: ModuleError| Fault {
+        reason: describe(&error),
+        remedy: (!error.transient())
+            .then_some((ErrorKind::Storage, "deploy the same module again")),
+    })?;
+    let verdict = trust.check(&module, stored.signature.as_deref());
+    verdict.map(drop).map_err(|error| Fault {
+        reason: describe(&error),
+        remedy: Some((
+            ErrorKind::Plugin,
+            "deploy it with the signature of a trusted key",
+        )),
+    })
+}
+
 /// Reads the module of each live version and candidate, once. A node that starts needs the live ones.
-pub(super) async fn check(state: &State, store: &Store, findings: &mut Findings) {
-    let mut failures: BTreeMap<_, Option<ModuleError>> = BTreeMap::new();
+pub(super) async fn check(state: &State, store: &Store, trust: &Trust, findings: &mut Findings) {
+    let mut faults = BTreeMap::new();
     for name in control::names(state) {
         let Versions {
             live, candidate, ..
@@ -28,26 +53,25 @@ pub(super) async fn check(state: &State, store: &Store, findings: &mut Findings)
             let ModuleRef::Stored(stored) = &revision.record.module else {
                 continue;
             };
-            let read = async { store.module(&stored.digest.parse()?, stored.size).await };
-            let failure = match failures.entry((stored.digest.clone(), stored.size)) {
+            let fault = match faults.entry((
+                stored.digest.clone(),
+                stored.size,
+                stored.signature.clone(),
+            )) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(unread) => unread.insert(read.await.err()),
+                Entry::Vacant(unread) => unread.insert(load(stored, store, trust).await.err()),
             };
-            let Some(error) = &*failure else {
+            let Some(Fault { reason, remedy }) = &*fault else {
                 continue;
             };
             let number = revision.number;
-            let text = format!(
-                "revision {number} of {name} cannot be loaded: {}",
-                describe(error)
-            );
-            let fix = "deploy the same module again";
-            if error.transient() {
-                findings.warn(TOPIC, text, "");
-            } else if needed == Some(number) {
-                findings.fail(TOPIC, ErrorKind::Storage, text, fix);
-            } else {
-                findings.warn(TOPIC, text, fix);
+            let text = format!("revision {number} of {name} cannot be loaded: {reason}");
+            match *remedy {
+                Some((kind, fix)) if needed == Some(number) => {
+                    findings.fail(TOPIC, kind, text, fix)
+                }
+                Some((_, fix)) => findings.warn(TOPIC, text, fix),
+                None => findings.warn(TOPIC, text, ""),
             }
         }
     }

@@ -6,7 +6,7 @@ use aedile_clock::SharedClock;
 use aedile_runtime::DatabaseAccess;
 use aedile_runtime::internal::{DatabaseErrorKind, check_databases};
 
-use super::Findings;
+use super::{Findings, exposure};
 
 const TOPIC: &str = "sql";
 
@@ -22,6 +22,7 @@ pub(super) async fn check(access: &DatabaseAccess, clock: &SharedClock, findings
                 if let Some(warning) = report.login_warning {
                     findings.warn(TOPIC, format!("{subject}: {warning}"), "");
                 }
+                exposure::of_key_table(&subject, report.key_users, findings);
                 if let Err(error) = report.keys {
                     findings.warn(TOPIC, format!("{subject}: transaction keys cannot be stored or expired: {error}"), "");
                 }

@@ -94,7 +94,7 @@ pub(super) async fn check(
         Ok(Some(jump)) => findings.fail("database", ErrorKind::Database, jump, ""),
         Err(error) => findings.error("database", &error),
     }
-    super::modules::check(&view.state, &store, findings).await;
+    super::modules::check(&view.state, &store, &node.runtime.trust, findings).await;
     recovery::check(
         node,
         (reader, view),

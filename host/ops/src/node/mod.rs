@@ -131,7 +131,7 @@ impl Node {
             Box::pin(self.check_standalone(&store)).await?;
         }
         if let Some(path) = self.url.path() {
-            aedile_storage::internal::prepare_database(path);
+            aedile_storage::internal::prepare_database(path, self.standalone);
         }
         let log = Log::open_with(&self.url, self.log.clone(), self.dialect, clock.clone()).await?;
         let keeper = async {

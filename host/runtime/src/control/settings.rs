@@ -193,6 +193,14 @@ pub fn check_scope(text: &str) -> Result<(), String> {
         return Ok(());
     };
     let prefix = Grant::scope(text).unwrap_or_default();
+    if grant == Grant::StateRead {
+        if prefix.is_empty() || prefix.contains(|c: char| c == '*' || c.is_control()) {
+            return Err(format!(
+                "`{grant}` must be limited to the start of a key, as in `{grant}:aedile/kv/orders/`; use no wildcards"
+            ));
+        }
+        return Ok(());
+    }
     if !prefix.starts_with('/') || prefix.contains(|c: char| c == '*' || c.is_control()) {
         return Err(format!(
             "`{grant}` must be limited to the start of a stream name, as in `{grant}:/orders`; begin it \

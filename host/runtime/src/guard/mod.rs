@@ -11,6 +11,7 @@ mod guards;
 pub(crate) mod keys;
 mod permit;
 pub(crate) mod picomq;
+mod reads;
 pub(crate) mod store;
 mod term;
 
@@ -40,6 +41,7 @@ pub(crate) use picomq::link_loader::LinkPin;
 pub(crate) use picomq::parking::update_parked;
 pub(crate) use picomq::protection::{Basis, Protection, Protections, Streams};
 pub(crate) use picomq::window::{Window, window_cutoff};
+pub(crate) use reads::ReadRule;
 pub(crate) use store::StoreTrust;
 
 pub use crate::backend::ClockJump;

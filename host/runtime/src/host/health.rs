@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aedile_database::without_quotations;
 use aedile_engine::wit;
 use aedile_log::LogError;
 use aedile_state::State;
@@ -94,12 +95,13 @@ async fn recent_freezes(cache: &HealthCache, leases: &[LeaseStatus]) -> Vec<Free
     freezes
 }
 
+/// A reason is bound for a chat or a pager, so it must have no value from a row.
 fn convert(job: &JobHealth, state: &State) -> wit::JobHealth {
     wit::JobHealth {
         name: job.plugin.clone(),
         condition: condition(job.state),
         since: job.since,
-        reason: job.reason.clone().unwrap_or_default(),
+        reason: without_quotations(job.reason.as_deref().unwrap_or_default()),
         permanent: job.permanent,
         alerting: job.alerting,
         last_success: job.last_success,
@@ -108,12 +110,12 @@ fn convert(job: &JobHealth, state: &State) -> wit::JobHealth {
             condition: condition(incident.state),
             since: incident.since,
             until: incident.until,
-            reason: incident.reason,
+            reason: without_quotations(&incident.reason),
         }),
         rollback: last_automatic_rollback(state, &job.plugin).map(|rollback| wit::Rollback {
             revision: rollback.number - 1,
             at: rollback.record.at_ms,
-            reason: rollback.record.why,
+            reason: without_quotations(&rollback.record.why),
         }),
     }
 }

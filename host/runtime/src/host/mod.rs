@@ -37,7 +37,7 @@ use aedile_engine::wit::{
     StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
     Upload, UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Grant, Host, Randomness, Reply, SqlReply, SqlRequest};
+use aedile_engine::{Call, Fatal, Grant, Host, Reply, SqlReply, SqlRequest};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
@@ -50,7 +50,7 @@ use self::picomq::destructive;
 use self::quota::KvQuota;
 use crate::backend::named_secrets::SecretValue;
 use crate::backend::{Backend, BackendError};
-use crate::guard::{Guards, Item, KeyRule};
+use crate::guard::{Guards, Item, KeyRule, ReadRule};
 use crate::host::notes::TickRecorder;
 use crate::host::picomq::streams::names::{self, StreamNames};
 use crate::host::picomq::streams::usage;
@@ -80,6 +80,7 @@ pub(crate) struct PluginHost<B: Backend> {
     /// Lets a call that cannot be repeated outlast a stop or a step-down.
     pub(crate) reprieve: Arc<Reprieve>,
     pub(crate) keys: KeyRule,
+    reads: ReadRule,
     /// The prefixes of the stream names that the plugin may create and append to.
     append_prefixes: Vec<String>,
     /// The streams that `records.create` has returned, which `view` may lack.
@@ -108,8 +109,6 @@ pub(crate) struct PluginHost<B: Backend> {
     has_compared_archive: OnceLock<()>,
     /// The redirect that `http.exchange` last returned to it.
     redirect: http::LastRedirect,
-    /// What its manifest asks for.
-    pub(crate) randomness: Randomness,
     /// The secrets that the engine has yet to take.
     secrets_to_mask: Vec<SecretValue>,
     /// Its SQL sessions, between calls.
@@ -140,6 +139,7 @@ impl<B: Backend> PluginHost<B> {
             stop: CancellationToken::new(),
             reprieve: Arc::default(),
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
+            reads: ReadRule::new(plugin, settings),
             quota: KvQuota::new(settings.limits.kv_bytes),
             append_prefixes: settings
                 .scopes_of(Grant::RECORDS_APPEND)
@@ -156,7 +156,6 @@ impl<B: Backend> PluginHost<B> {
             notes,
             has_compared_archive: OnceLock::new(),
             redirect: http::LastRedirect::default(),
-            randomness: Randomness::default(),
             secrets_to_mask: Vec::new(),
             sessions: Mutex::default(),
         }
@@ -176,6 +175,22 @@ impl<B: Backend> PluginHost<B> {
         let (state, services) = (&self.view.state, &self.guards.services);
         let facts = self.facts.keys_for(key, &self.plugin, state, services);
         facts.unwrap_or(state)
+    }
+
+    /// The entries below a prefix, without those that the plugin may not read.
+    fn readable_entries<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: Option<&'a str>,
+    ) -> Result<impl Iterator<Item = (&'a str, &'a [u8])>, Fatal> {
+        let readable = self
+            .reads
+            .within(&self.plugin, prefix)
+            .map_err(Fatal::Denied)?;
+        let keys = self.keys_for(prefix);
+        Ok(readable
+            .into_iter()
+            .flat_map(move |prefix| keys.kv_scan(prefix, after)))
     }
 
     /// Run a call as a task of the term.
@@ -325,8 +340,9 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         Ok(view::node_status(&self.view.state, after, limit))
     }
 
-    fn kv_get(&mut self, key: &str) -> Option<Vec<u8>> {
-        self.keys_for(key).kv_get(key).map(<[u8]>::to_vec)
+    fn kv_get(&mut self, key: &str) -> Result<Option<Vec<u8>>, Fatal> {
+        self.reads.check(&self.plugin, key).map_err(Fatal::Denied)?;
+        Ok(self.keys_for(key).kv_get(key).map(<[u8]>::to_vec))
     }
 
     fn kv_scan(
@@ -335,8 +351,12 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<KvEntry> {
-        view::kv_scan(self.keys_for(prefix), prefix, after, limit, bytes)
+    ) -> Result<Vec<KvEntry>, Fatal> {
+        Ok(view::kv_scan(
+            self.readable_entries(prefix, after)?,
+            limit,
+            bytes,
+        ))
     }
 
     fn kv_keys(
@@ -345,8 +365,12 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<String> {
-        view::kv_keys(self.keys_for(prefix), prefix, after, limit, bytes)
+    ) -> Result<Vec<String>, Fatal> {
+        Ok(view::kv_keys(
+            self.readable_entries(prefix, after)?,
+            limit,
+            bytes,
+        ))
     }
 
     async fn expire_reservations(&mut self) -> Call<Answer> {
@@ -452,7 +476,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
 
     fn random_key(&mut self) -> Option<[u8; 32]> {
         let backend = &self.guards.backend;
-        if self.randomness == Randomness::Repeatable || backend.is_dry_run() {
+        if backend.is_dry_run() {
             return None;
         }
         let mut key = [0; 32];

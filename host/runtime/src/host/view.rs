@@ -163,16 +163,13 @@ pub(super) fn node_status(state: &State, after: Option<i32>, limit: usize) -> Ve
         .collect()
 }
 
-pub(super) fn kv_scan(
-    state: &State,
-    prefix: &str,
-    after: Option<&str>,
+pub(super) fn kv_scan<'a>(
+    entries: impl Iterator<Item = (&'a str, &'a [u8])>,
     limit: usize,
     bytes: usize,
 ) -> Vec<wit::KvEntry> {
     let mut used = 0;
-    state
-        .kv_scan(prefix, after)
+    entries
         .take(limit)
         .take_while(|(key, value)| within(&mut used, key.len() + value.len(), bytes))
         .map(|(key, value)| wit::KvEntry {
@@ -182,16 +179,13 @@ pub(super) fn kv_scan(
         .collect()
 }
 
-pub(super) fn kv_keys(
-    state: &State,
-    prefix: &str,
-    after: Option<&str>,
+pub(super) fn kv_keys<'a>(
+    entries: impl Iterator<Item = (&'a str, &'a [u8])>,
     limit: usize,
     bytes: usize,
 ) -> Vec<String> {
     let mut used = 0;
-    state
-        .kv_scan(prefix, after)
+    entries
         .take(limit)
         .take_while(|(key, _)| within(&mut used, key.len(), bytes))
         .map(|(key, _)| key.to_owned())

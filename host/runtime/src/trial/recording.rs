@@ -229,7 +229,7 @@ impl<H: Host> Host for RecordingHost<H> {
         self.reads("state.nodes", 12, |host| host.nodes(after, limit))
     }
 
-    fn kv_get(&mut self, key: &str) -> Option<Vec<u8>> {
+    fn kv_get(&mut self, key: &str) -> Result<Option<Vec<u8>>, Fatal> {
         self.reads("state.kv-get", key.len(), |host| host.kv_get(key))
     }
 
@@ -239,7 +239,7 @@ impl<H: Host> Host for RecordingHost<H> {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<KvEntry> {
+    ) -> Result<Vec<KvEntry>, Fatal> {
         let to_host = prefix.len() + after.map_or(0, str::len);
         self.reads("state.kv-scan", to_host, |host| {
             host.kv_scan(prefix, after, limit, bytes)
@@ -252,7 +252,7 @@ impl<H: Host> Host for RecordingHost<H> {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<String> {
+    ) -> Result<Vec<String>, Fatal> {
         let to_host = prefix.len() + after.map_or(0, str::len);
         self.reads("state.kv-keys", to_host, |host| {
             host.kv_keys(prefix, after, limit, bytes)

@@ -132,6 +132,13 @@ impl<T: Wire, E: Wire> Wire for Result<T, E> {
     }
 }
 
+/// It ends the tick, and so does not reach the plugin.
+impl Wire for Fatal {
+    fn heap(&self) -> usize {
+        0
+    }
+}
+
 impl Wire for AppendError {
     fn heap(&self) -> usize {
         match self {

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use super::{FileStore, stored};
 use crate::owner::{self, Sharing};
-use crate::plugin_files::STAGING;
+use crate::plugin_files::{ARCHIVE_PREFIX, STAGING};
 use crate::walk::Walk;
 use crate::{CopySource, FileError, FileKey, Stored};
 
@@ -101,11 +101,17 @@ impl FileStore {
         file.ok_or(FileError::NotFound(key))
     }
 
-    /// Durably writes the future contents of `key`.
-    pub(crate) fn stage(
+    /// Durably writes the future contents of `key`. A backup is private.
+    pub(crate) fn stage(&self, key: &FileKey, contents: impl Read) -> Result<Staged, FileError> {
+        self.stage_beside(key, contents, key.as_str().starts_with(ARCHIVE_PREFIX))
+    }
+
+    /// Durably writes a file in the staging folder of `key`.
+    pub(crate) fn stage_beside(
         &self,
         key: &FileKey,
         mut contents: impl Read,
+        is_private: bool,
     ) -> Result<Staged, FileError> {
         self.beneath(key.as_str(), |root| {
             let folder = descend(root, key.prefix(), ensure_dir)?;
@@ -118,6 +124,9 @@ impl FileStore {
                 .into_std();
             let staged = Staged { dir, name };
             owner::inherit(&staged.dir, &file, Sharing::LikeDirectory)?;
+            if is_private {
+                owner::make_private(root, &file)?;
+            }
             let cutoff = file.metadata()?.mtime() - ABANDONED_AFTER;
             for entry in staged.dir.entries()?.flatten() {
                 if entry.metadata().is_ok_and(|other| other.mtime() < cutoff) {

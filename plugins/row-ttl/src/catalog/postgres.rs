@@ -167,10 +167,13 @@ pub(super) const ON_EVERY_DELETE: &str = "
     UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite
     WHERE ev_class = $1::text::regclass AND ev_type = '4' AND ev_enabled IN ('O', 'A')";
 
-/// Follows domains to their base types.
+/// Follows domains to their base types. A column whose `NOT NULL` is `NOT VALID` can have nulls.
 const COLUMNS: &str = "
     WITH RECURSIVE typed AS (
-        SELECT attnum, attname, attnotnull, atttypid AS type FROM pg_attribute
+        SELECT attnum, attname, attnotnull AND NOT EXISTS (
+            SELECT FROM pg_constraint WHERE conrelid = attrelid AND contype = 'n'
+                AND NOT convalidated AND attnum = ANY (conkey)
+        ) AS attnotnull, atttypid AS type FROM pg_attribute
         WHERE attrelid = $1::text::regclass AND attnum > 0 AND NOT attisdropped
         UNION ALL SELECT attnum, attname, attnotnull, typbasetype
         FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')

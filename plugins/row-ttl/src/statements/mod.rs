@@ -405,7 +405,12 @@ impl<'a> Statements<'a> {
     /// Deletes those of the rows that have expired. `table_rows` is what MySQL's planner takes the
     /// table to have, or 0.
     pub(crate) fn delete(&self, rows: Subset<'_>, table_rows: u64) -> Statement {
-        let (within, hint) = self.within(rows);
+        let (mut within, hint) = self.within(rows);
+        // TimescaleDB decompresses each chunk that it cannot rule out by a plain test of the time.
+        let is_by_key = matches!(rows, Subset::Range(range) if range.scope == Scope::Keys);
+        if is_by_key && self.target.dialect == Dialect::Postgres {
+            within.text += &format!(" AND {}", self.expiry.is_old);
+        }
         let hint = self.needs_hint(rows, table_rows).then_some(hint);
         within.map(|within| self.delete_expired(hint, &within))
     }

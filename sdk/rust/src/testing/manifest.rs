@@ -31,14 +31,7 @@ struct Manifest {
     #[allow(dead_code)]
     idempotent: bool,
     #[allow(dead_code)]
-    randomness: Option<Randomness>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Randomness {
-    Repeatable,
-    Unpredictable,
+    randomness: Option<serde::de::IgnoredAny>,
 }
 
 #[derive(Deserialize)]

@@ -3,6 +3,7 @@
 use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::databases::{Cluster, Pooler};
 use aedile_tests_support::port::Port;
+use aedile_tests_support::proxy::Proxy;
 
 use super::*;
 
@@ -60,6 +61,10 @@ async fn addresses_work_as_for_the_metadata() {
         (
             format!("host=localhost sslmode=verify-ca sslrootcert={foreign}"),
             false,
+        ),
+        (
+            format!("host=localhost sslmode=no-verify sslrootcert={foreign}"),
+            true,
         ),
         ("host=localhost sslrootcert=system".to_owned(), false),
     ] {
@@ -177,4 +182,68 @@ async fn a_silent_connection_has_a_keepalive() {
             .then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn require_auth_withholds_the_password_from_other_methods() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let mut raw = Raw::connect(&cluster.url("postgres")).await.unwrap();
+    raw.run("CREATE USER job PASSWORD 'a+b'").await.unwrap();
+    cluster
+        .admit("host all all 127.0.0.1/32 password")
+        .await
+        .unwrap();
+    let url = cluster.url("postgres");
+    for (parameters, is_accepted) in [
+        ("user=job&password=a+b&require_auth=md5,password", true),
+        (
+            "user=job&password=a+b&require_auth=!none&sslmode=prefer",
+            true,
+        ),
+        ("user=job&password=a+b&require_auth=scram-sha-256", false),
+        ("user=job&password=a+b&require_auth=!password", false),
+        ("require_auth=none", true),
+        ("require_auth=!none", false),
+    ] {
+        let answer = Tick::at(&format!("{url}?{parameters}"))
+            .query("SELECT 1")
+            .await;
+        assert_eq!(answer.is_ok(), is_accepted, "{parameters}: {answer:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_huge_warning_or_error_leaves_the_session_usable() {
+    let app = App::new(Kind::Postgres).await;
+    let mut tick = app.tick();
+    let process = tick.value("SELECT pg_backend_pid()").await;
+    let raise = |level| format!("DO $$BEGIN RAISE {level} '%', repeat('é', 10000000); END$$");
+    tick.autocommit(&raise("WARNING")).await.unwrap();
+    let error = fails(
+        tick.autocommit(&raise("EXCEPTION")).await,
+        ErrorKind::Statement,
+    );
+    assert_eq!(error.sqlstate.as_deref(), Some("P0001"));
+    assert_eq!(tick.value("SELECT pg_backend_pid()").await, process);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_row_that_cannot_fit_is_refused_before_it_has_arrived() {
+    const ROW_BYTES: usize = 60_000_000;
+    let app = App::new(Kind::Mariadb).await;
+    let (proxy, url) = Proxy::distant(&app.database, Duration::ZERO).await.unwrap();
+    let mut tick = Tick::at(&url);
+    let columns = vec![format!("repeat('x', {})", ROW_BYTES / 4); 4];
+    fails(
+        tick.query(&format!("SELECT {}", columns.join(", "))).await,
+        ErrorKind::ResultTooLarge,
+    );
+    assert!(proxy.downloaded() < ROW_BYTES / 2, "{}", proxy.downloaded());
+    assert_eq!(
+        tick.value("SELECT repeat('x', 1000000)").await,
+        "x".repeat(1_000_000).as_str().into()
+    );
 }

@@ -8,10 +8,12 @@
 mod access;
 mod connections;
 mod dry_runs;
+mod hosted;
 mod keys;
 mod limits;
 mod maintenance;
 mod placeholders;
+mod privacy;
 mod spares;
 mod transactions;
 mod traps;

@@ -64,6 +64,7 @@ pub struct Cluster {
     galera: Option<Port>,
     /// Whether it is a MariaDB server that has replicas.
     has_binary_log: bool,
+    has_tls: bool,
     watch: Option<Child>,
 }
 
@@ -184,6 +185,7 @@ impl Cluster {
             durability,
             galera: None,
             has_binary_log: false,
+            has_tls: false,
             watch: None,
         };
         cluster.restart().await?;
@@ -214,6 +216,16 @@ impl Cluster {
         self.url(self.kind.maintenance())
     }
 
+    /// The same for a server whose certificate the test kit's driver may refuse.
+    pub fn url_without_tls(&self) -> String {
+        let off = if self.kind == Kind::Mariadb {
+            "DISABLED"
+        } else {
+            "disable"
+        };
+        format!("{}?sslmode={off}", self.maintenance_url())
+    }
+
     /// Restarts the server on the same port after [`Cluster::stop`], and waits until it accepts
     /// connections.
     ///
@@ -233,6 +245,7 @@ impl Cluster {
             .arg(&self.program)
             .args(self.arguments())
             .args(self.durability_argument())
+            .args(self.tls_arguments())
             .args(self.has_binary_log.then_some("--log-bin=binary"))
             .args(self.galera.iter().flat_map(galera_arguments))
             // MariaDB stops on SIGTERM, whereas PostgreSQL would wait for its clients.
@@ -243,11 +256,7 @@ impl Cluster {
         self.watch = Some(command.spawn()?);
         let clock: SharedClock = Arc::new(SystemClock);
         let end = clock.boot() + START;
-        let mut url = self.maintenance_url();
-        if self.kind == Kind::Postgres {
-            // A test may have installed a certificate that the driver refuses.
-            url += "?sslmode=disable";
-        }
+        let url = self.url_without_tls();
         while clock.boot() < end {
             if super::Raw::connect(&url).await.is_ok() {
                 return Ok(());
@@ -370,19 +379,50 @@ impl Cluster {
         .await
     }
 
-    /// Restarts PostgreSQL with TLS.
+    /// Restarts the server with TLS. It trusts the authority's client certificates.
     ///
     /// # Errors
     /// The server does not accept the certificates.
     pub async fn enable_tls(&mut self, certificates: &Certificates) -> Result<(), DatabaseError> {
+        self.present(certificates, &["server"]).await
+    }
+
+    /// Like [`Cluster::enable_tls`], with another chain of certificates. The server's own is the first.
+    ///
+    /// # Errors
+    /// The server does not accept the certificates.
+    pub async fn present(
+        &mut self,
+        certificates: &Certificates,
+        chain: &[&str],
+    ) -> Result<(), DatabaseError> {
         self.stop();
         let data = self.directory.path().join("data");
-        for file in ["server.crt", "server.key"] {
-            std::fs::copy(certificates.path(file), data.join(file))?;
+        for (source, file) in [
+            (certificates.bundle("chain", chain), "server.crt"),
+            (
+                certificates.path(&format!("{}.key", chain[0])),
+                "server.key",
+            ),
+            (certificates.path("ca.crt"), "clients.crt"),
+        ] {
+            std::fs::copy(source, data.join(file))?;
             std::os::unix::fs::chown(data.join(file), self.user.map(|user| user.uid), None)?;
         }
-        std::fs::write(data.join("postgresql.auto.conf"), "ssl = on\n")?;
+        self.has_tls = true;
         self.restart().await
+    }
+
+    fn tls_arguments(&self) -> &'static [&'static str] {
+        match self.kind {
+            _ if !self.has_tls => &[],
+            Kind::Mariadb => &[
+                "--ssl-cert=server.crt",
+                "--ssl-key=server.key",
+                "--ssl-ca=clients.crt",
+            ],
+            Kind::Postgres | Kind::Sqlite => &["--ssl=on", "--ssl-ca-file=clients.crt"],
+        }
     }
 
     /// Restarts PostgreSQL so that every role but `postgres` needs its password.
@@ -390,9 +430,16 @@ impl Cluster {
     /// # Errors
     /// The server does not start.
     pub async fn require_passwords(&mut self) -> Result<(), DatabaseError> {
-        let rules = "host all postgres 127.0.0.1/32 trust\n\
-            host all all 127.0.0.1/32 scram-sha-256\n\
-            local all all scram-sha-256\n";
+        self.admit("host all all 127.0.0.1/32 scram-sha-256\nlocal all all scram-sha-256")
+            .await
+    }
+
+    /// Restarts PostgreSQL with these lines of `pg_hba.conf` for every role but `postgres`.
+    ///
+    /// # Errors
+    /// The server does not start.
+    pub async fn admit(&mut self, rules: &str) -> Result<(), DatabaseError> {
+        let rules = format!("host all postgres 127.0.0.1/32 trust\n{rules}\n");
         self.stop();
         std::fs::write(self.directory.path().join("data/pg_hba.conf"), rules)?;
         self.restart().await

@@ -173,8 +173,8 @@ impl Host for Double {
         Vec::new()
     }
 
-    fn kv_get(&mut self, key: &str) -> Option<Vec<u8>> {
-        self.kv.get(key).cloned()
+    fn kv_get(&mut self, key: &str) -> Result<Option<Vec<u8>>, Fatal> {
+        Ok(self.kv.get(key).cloned())
     }
 
     fn kv_scan(
@@ -183,8 +183,9 @@ impl Host for Double {
         after: Option<&str>,
         limit: usize,
         _: usize,
-    ) -> Vec<KvEntry> {
-        self.kv
+    ) -> Result<Vec<KvEntry>, Fatal> {
+        let entries = self
+            .kv
             .iter()
             .filter(|(key, _)| {
                 key.starts_with(prefix) && after.is_none_or(|after| key.as_str() > after)
@@ -193,8 +194,8 @@ impl Host for Double {
             .map(|(key, value)| KvEntry {
                 key: key.clone(),
                 value: value.clone(),
-            })
-            .collect()
+            });
+        Ok(entries.collect())
     }
 
     fn kv_keys(
@@ -203,9 +204,9 @@ impl Host for Double {
         after: Option<&str>,
         limit: usize,
         bytes: usize,
-    ) -> Vec<String> {
-        let entries = self.kv_scan(prefix, after, limit, bytes);
-        entries.into_iter().map(|entry| entry.key).collect()
+    ) -> Result<Vec<String>, Fatal> {
+        let entries = self.kv_scan(prefix, after, limit, bytes)?;
+        Ok(entries.into_iter().map(|entry| entry.key).collect())
     }
 
     async fn expire_reservations(&mut self) -> Call<Answer> {

@@ -1,12 +1,12 @@
 //! Prints changed settings: a short one as `before -> after`, and a longer one as a line diff.
 
+use aedile_engine::credentials;
 use aedile_ops::{Difference, format};
 use serde_json::Value;
 use similar::{Algorithm, DiffOp, DiffTag};
 
 use crate::output::line;
 use crate::output::style::Style;
-use crate::secrets;
 
 /// The most characters of both values on one line.
 const MAX_INLINE: usize = 100;
@@ -15,40 +15,27 @@ const CONTEXT_LINES: usize = 2;
 /// The unchanged characters that are shown around a change in a long line.
 const CONTEXT_CHARS: usize = 60;
 
-/// Masks the values that look like credentials.
-pub(super) fn mask_secrets(changes: &mut [Difference]) {
-    for change in changes {
-        mask(&change.key, &mut change.before);
-        mask(&change.key, &mut change.after);
-    }
-}
-
-fn mask(key: &str, value: &mut Value) {
-    match value {
-        Value::String(text) if secrets::secret(&key.replace('_', "-")) => {
-            secrets::MASK.clone_into(text);
-        }
-        Value::String(text) if text.contains("://") => {
-            secrets::register_url(text);
-            *text = secrets::mask(text).into_owned();
-        }
-        Value::Array(items) => items.iter_mut().for_each(|item| mask(key, item)),
-        Value::Object(pairs) => pairs.iter_mut().for_each(|(key, item)| mask(key, item)),
-        _ => {}
-    }
-}
-
-/// A module is named by its digest alone.
-fn shown(changes: &[Difference]) -> impl Iterator<Item = &Difference> {
+/// The changes with their credentials masked. A module is named by its digest alone.
+fn shown(changes: &[Difference]) -> Vec<Difference> {
     let is_detail = |key: &str| key.starts_with("module.") && key != "module.digest";
-    changes.iter().filter(move |change| !is_detail(&change.key))
+    let changes = changes.iter().filter(|change| !is_detail(&change.key));
+    changes.map(masked).collect()
+}
+
+pub(super) fn masked(change: &Difference) -> Difference {
+    let mut change = change.clone();
+    if let Some(path) = change.key.strip_prefix("config.") {
+        credentials::mask(path, &mut change.before);
+        credentials::mask(path, &mut change.after);
+    }
+    change
 }
 
 /// Prints each changed setting, after a label.
 pub(crate) fn print_lines(label: &str, changes: &[Difference]) {
     let style = Style::stdout();
     let indent = " ".repeat(label.len() - label.trim_start().len() + 2);
-    for change in shown(changes) {
+    for change in &shown(changes) {
         let key = change.key.escape_debug();
         if fits_one_line(change) {
             let (before, after) = cells(change);
@@ -70,7 +57,7 @@ pub(crate) fn print_lines(label: &str, changes: &[Difference]) {
 
 /// Prints the settings of something that is new, after an indentation.
 pub(super) fn print_new(indent: &str, changes: &[Difference]) {
-    for change in shown(changes) {
+    for change in &shown(changes) {
         let (key, lines) = (change.key.escape_debug(), lines_of(&change.after));
         if fits_one_line(change) || (lines.len() == 1 && !change.after.is_array()) {
             line(&format!("{indent}{key}: {}", cell(&change.after)));
@@ -319,16 +306,5 @@ mod tests {
         let (_, rows) = &changed_rows(&line(90), &line(9))[0];
         assert!(rows[0].contains(" 90 days") && rows[1].contains(" 9 days"));
         assert!(rows.iter().all(|row| row.chars().count() < 130), "{rows:?}");
-    }
-
-    #[test]
-    fn a_credential_inside_a_list_is_masked() {
-        let mut value = json!([{"api_key": "swordfish"}, "postgres://u:hunter2-x9@db/app"]);
-        mask("config.targets", &mut value);
-        let text = value.to_string();
-        assert!(
-            !text.contains("swordfish") && !text.contains("hunter2"),
-            "{text}"
-        );
     }
 }

@@ -79,7 +79,10 @@ pub(super) fn print(changes: &[Difference]) {
     if changes.is_empty() {
         output::line("  no differences");
     }
-    let (short, long): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(changes::fits_one_line);
+    let (short, long): (Vec<_>, Vec<_>) = changes
+        .iter()
+        .map(changes::masked)
+        .partition(changes::fits_one_line);
     let mut table = Table::new(&[
         ("setting", Align::Left),
         ("before", Align::Left),

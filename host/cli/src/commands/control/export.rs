@@ -28,7 +28,7 @@ pub(crate) async fn export_jobs(config: &Config, leaf: &ArgMatches) -> anyhow::R
     let export = Export::read(&commands::database(config)?, &selection).await;
     let export = export.map_err(locate(config))?;
     if config.switch(settings::JSON)? {
-        output::json(&export)?;
+        output::json_in_full(&export)?;
         return Ok(Exit::Ok);
     }
     output::line(export.file.trim_end_matches('\n'));

@@ -27,6 +27,13 @@ pub(super) fn title(name: &str, record: &Record) -> String {
     }
 }
 
+/// A configuration on one line, with its credentials masked.
+pub(super) fn config(record: &Record) -> Value {
+    let mut config = json!(record.config);
+    aedile_engine::credentials::mask("", &mut config);
+    config
+}
+
 /// Prints a change or its dry run. `cron` is the schedule that the command sets, if any.
 pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     let name = &report.plugin;
@@ -54,7 +61,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     }
     if let Some(file) = &report.settings_file {
         line(&format!("  settings  {file}"));
-        line(&format!("  config    {}", json!(record.config)));
+        line(&format!("  config    {}", config(record)));
         if !record.kv_prefixes.is_empty() {
             line(&format!("  prefixes  {}", list(&record.kv_prefixes)));
         }
@@ -125,11 +132,10 @@ pub(super) fn preview(draft: &Report) {
         _ => line(&format!("{name}: new")),
     }
     if draft.had_live_version {
-        let (label, mut changes) = match &draft.live_changes[..] {
+        let (label, changes) = match &draft.live_changes[..] {
             [] => ("  candidate ", draft.differences().unwrap_or_default()),
             changes => ("  ", changes.to_vec()),
         };
-        changes::mask_secrets(&mut changes);
         changes::print_lines(label, &changes);
     }
     preflight(draft);

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use aedile_engine::credentials::masked_text;
 use aedile_ops::internal::{RunTarget, follow_request};
 use aedile_ops::runs::{self, Declared, Requested, RequestedRun, RunState, WaitKind, WaitReason};
 use aedile_ops::{Cluster, format};
@@ -214,7 +215,7 @@ pub(crate) async fn show(config: &Config, id: &str) -> anyhow::Result<Exit> {
             "requested",
             Some(format!("{} by {}", format::time(request.at), request.who)),
         ),
-        ("input", request.input),
+        ("input", request.input.as_deref().map(masked_text)),
         (
             if request.retry { "retry of" } else { "run id" },
             request.run_id,
@@ -307,7 +308,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
             request.attempts.to_string(),
             format::time(request.at),
             request.who,
-            abbreviate(request.input.as_deref().unwrap_or("-")),
+            abbreviate(&masked_text(request.input.as_deref().unwrap_or("-"))),
             result,
         ]);
     }

@@ -260,8 +260,7 @@ fn print_settings(record: &Record, run_limits: RunLimits, style: Style) {
             output::line(&format!("limit     {limit} = {value}"));
         }
     }
-    let config = Value::Object(record.config.clone());
-    output::line(&format!("config    {config}"));
+    output::line(&format!("config    {}", render::config(record)));
 }
 
 fn print_candidate(name: &str, candidate: &Candidate, has_live_version: bool, now: i64) {

@@ -10,6 +10,9 @@ pub(super) const NOT_PREPARABLE: u32 = 1295;
 /// Galera answers this to `XA START`.
 pub(super) const NOT_SUPPORTED: u32 = 1235;
 
+/// The default number of an error that a trigger or a routine raises.
+const SIGNAL: u32 = 1644;
+
 /// The statement is not allowed in an XA transaction.
 const WRONG_XA_STATE: u32 = 1399;
 
@@ -56,6 +59,30 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
         _ => error.kind,
     };
     error.with_kind(kind)
+}
+
+/// Converts the error of a statement that was running, and so can have read rows.
+pub(super) fn convert_running(error: sqlx::Error) -> Error {
+    /// The errors about a name, a constraint or a transaction. The duplicate values are masked.
+    const WITHOUT_VALUES: [u32; 26] = [
+        1007, 1048, 1049, 1050, 1051, 1052, 1054, 1060, 1061, 1062, 1091, 1146, 1216, 1217, 1305,
+        1356, 1364, 1399, 1449, 1451, 1452, 1568, 1586, 3819, 4025, 4091,
+    ];
+    let error = convert(error);
+    let Some(code) = error.code else {
+        return error;
+    };
+    // `SIGNAL` can give its error any number.
+    let is_raised = code == SIGNAL
+        || error
+            .sqlstate
+            .as_deref()
+            .is_some_and(|state| state.starts_with("45"));
+    let is_of_server = error.kind.is_temporary() || error.kind == ErrorKind::Denied;
+    if is_raised || !(is_of_server || WITHOUT_VALUES.contains(&code)) {
+        return error.quoting_rows();
+    }
+    error
 }
 
 /// Whether the server has answered with this error, and the session can continue.

@@ -109,13 +109,42 @@ pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
     let field = |tag| field(body.fields(), tag);
     let [sqlstate, message, routine] = b"CMR".map(|tag| field(tag).unwrap_or_default());
     let error = Error::of_sqlstate(&sqlstate, postgres_message(&sqlstate, &message));
-    match field(b'H') {
+    let error = match field(b'H') {
         Some(hint) => error.with_note(hint),
         None if sqlstate == "42P18" => error.with_note("add a cast, as in $1::text"),
         // A table was altered after the statement had been prepared.
         None if routine == "RevalidateCachedQuery" => error.with_kind(ErrorKind::Conflict),
         None => error,
+    };
+    // An error with a position is about the statement's text, and a fatal one about the session.
+    let is_of_execution = field(b'P').is_none() && field(b'V').as_deref() != Some("FATAL");
+    if is_of_execution && can_quote_row(&sqlstate, &routine) {
+        return error.quoting_rows();
     }
+    error
+}
+
+fn can_quote_row(sqlstate: &str, routine: &str) -> bool {
+    /// The server's own messages of these classes are about names, privileges, constraints and resources.
+    const WITHOUT_VALUES: [&str; 22] = [
+        "08", "0A", "0L", "0P", "21", "23", "24", "25", "26", "28", "2B", "2D", "34", "3B", "3D",
+        "3F", "40", "42", "53", "55", "57", "58",
+    ];
+    /// In these, a procedural language raises a message of its own, with any SQLSTATE.
+    const RAISING: [&str; 6] = [
+        "exec_stmt_raise",
+        "exec_stmt_assert",
+        "PLy_",
+        "plperl",
+        "do_util_elog",
+        "throw_tcl",
+    ];
+    // A value can be parsed too, as by `to_tsquery`.
+    sqlstate == "42601"
+        || RAISING.iter().any(|start| routine.starts_with(start))
+        || !WITHOUT_VALUES
+            .iter()
+            .any(|class| sqlstate.starts_with(class))
 }
 
 /// The SQLSTATE of a notice that is a warning.

@@ -62,6 +62,7 @@ pub(super) fn decode(field: ValueRef<'_>) -> Value {
 
 /// Gives an error the SQLSTATE that PostgreSQL would use.
 pub(super) fn convert(error: rusqlite::Error) -> Error {
+    let is_of_text = matches!(error, rusqlite::Error::SqlInputError { .. });
     let (cause, message) = match error {
         rusqlite::Error::SqliteFailure(cause, message) => {
             (cause, message.unwrap_or_else(|| cause.to_string()))
@@ -92,12 +93,17 @@ pub(super) fn convert(error: rusqlite::Error) -> Error {
         _ if message.ends_with("syntax error") => "42601",
         _ => "42000",
     };
+    // Functions such as `json_extract` put a bad argument in quotes.
+    let quotes_argument = sqlstate == "42000" && !is_of_text && message.contains(['\'', '"', '[']);
     let error = Error {
         code: Some(cause.extended_code.unsigned_abs()),
         ..Error::of_sqlstate(sqlstate, message)
     };
     match cause.code {
         ErrorCode::AuthorizationForStatementDenied => error.with_note(REFUSAL),
+        _ if quotes_argument || cause.extended_code == ffi::SQLITE_CONSTRAINT_TRIGGER => {
+            error.quoting_rows()
+        }
         _ => error,
     }
 }

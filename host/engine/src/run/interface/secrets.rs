@@ -20,6 +20,14 @@ impl Host for Context {
 }
 
 impl Context {
+    /// Adds the tokens in the job's configuration to the mask. A database's error can quote one.
+    pub(crate) fn mask_configuration(&mut self) {
+        let config = serde_json::from_str(&self.input.config).unwrap_or_default();
+        for token in crate::credentials::tokens(&config) {
+            self.mask.add(token);
+        }
+    }
+
     /// Adds the host's new secrets to the mask.
     pub(crate) fn update_mask(&mut self) {
         let Some(host) = &mut self.host else { return };

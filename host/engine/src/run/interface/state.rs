@@ -3,6 +3,7 @@
 use crate::bindings::generated::aedile::maintenance::state::{
     Counts, Host, KvEntry, Mark, Node, Object, Reservation, Stream, StreamCursor, StreamObject,
 };
+use crate::run::abort::AbortReason;
 use crate::run::context::Context;
 use crate::run::page::page_len;
 use crate::text::sanitize_to;
@@ -103,7 +104,7 @@ impl Host for Context {
 
     fn kv_get(&mut self, key: String) -> wasmtime::Result<Option<Vec<u8>>> {
         let value = self.read("state.kv-get", |host| host.kv_get(&key))?;
-        match value {
+        match value.map_err(AbortReason::from)? {
             Some(value) if value.len() > self.limits.host_call_bytes => {
                 Err(self.too_large(&describe_entry(&key), value.len()).into())
             }
@@ -122,6 +123,7 @@ impl Host for Context {
         let items = self.read("state.kv-scan", |host| {
             host.kv_scan(&prefix, after.as_deref(), limit, bytes)
         })?;
+        let items = items.map_err(AbortReason::from)?;
         Ok(self.page(
             items,
             limit,
@@ -141,6 +143,7 @@ impl Host for Context {
         let items = self.read("state.kv-keys", |host| {
             host.kv_keys(&prefix, after.as_deref(), limit, bytes)
         })?;
+        let items = items.map_err(AbortReason::from)?;
         Ok(self.page(
             items,
             limit,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_log::internal::{replace_log, rows_of_reader};
 use aedile_runtime::internal::{self as archive, Chain, Header, Lineage};
+use aedile_state::internal::Mode;
 use aedile_state::{ObjectId, ObjectKind, ObjectRef, Range, Ranges, State};
 use aedile_storage::{Store, internal as storage};
 use bytes::Bytes;
@@ -173,7 +174,8 @@ pub(super) async fn replace_database(
     }
     let snapshot = (index, plan.repair.state().encode_snapshot());
     if let Some(path) = cluster.url.path() {
-        aedile_storage::internal::prepare_database(path);
+        let is_standalone = !Mode::of(plan.repair.state()).has_streams();
+        aedile_storage::internal::prepare_database(path, is_standalone);
     }
     if !replace_log(&cluster.url, last, snapshot, &cluster.clock).await? {
         return Err(Error::Precondition(

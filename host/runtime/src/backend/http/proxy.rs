@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use aedile_engine::value::boolean;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use hyper_util::client::proxy::matcher::Matcher;
@@ -58,7 +59,12 @@ impl HttpProxy {
                     )
                 });
             }
-            Some(word) if word.eq_ignore_ascii_case("off") => {}
+            Some(word) if means_no_proxy(word) => {}
+            Some(word) if boolean(word).is_ok() => {
+                return Err(format!(
+                    "`{word}` names no proxy; write its URL, or \"env\""
+                ));
+            }
             Some(word) if word.eq_ignore_ascii_case("env") => {
                 (proxy.http, proxy.https) = (server(&http)?, server(&https)?);
                 let listed = first(&FOR_EXCEPTIONS).unwrap_or_default().1;
@@ -170,6 +176,12 @@ pub(super) struct Server {
     login: Option<Vec<u8>>,
 }
 
+/// As a URL, each of these words would be a host.
+fn means_no_proxy(word: &str) -> bool {
+    let others = ["none", "direct", "disable", "disabled", "never", "null"];
+    boolean(word) == Ok(false) || others.iter().any(|other| word.eq_ignore_ascii_case(other))
+}
+
 impl Server {
     fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
@@ -238,6 +250,9 @@ mod tests {
             (None, &[][..], ["direct", "direct"]),
             (None, &https, ["hint", "hint"]),
             (Some("off"), &https, ["direct", "direct"]),
+            (Some("false"), &https, ["direct", "direct"]),
+            (Some("No"), &https, ["direct", "direct"]),
+            (Some("none"), &https, ["direct", "direct"]),
             (Some("env"), &[], ["hint", "hint"]),
             (Some("env"), &https, ["hint", "s"]),
             (Some(" ENV"), &all, ["a", "s"]),

@@ -2,6 +2,7 @@
 //! own copy of a database, and compares what they report and what they leave.
 
 mod client;
+mod logins;
 mod mysql;
 mod postgres;
 mod sqlite;

@@ -151,7 +151,6 @@ impl<'a> Request<'a> {
         if !plan.mistakes.is_empty() {
             return render::mistakes(self.path, plan, self.json);
         }
-        render::mask_secrets(&mut plan);
         if !self.json {
             preview::print(&plan);
         }

@@ -8,7 +8,7 @@ use aedile_ops::internal::{CheckedFile, JobOutcome, JobsPlan, Mistake, Progress}
 use aedile_ops::rollout::{Rollout, Verdict};
 
 use super::causes::{self, Cause, Message};
-use crate::commands::control::{changes, input, render};
+use crate::commands::control::{input, render};
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::{self, line, stderr};
@@ -90,11 +90,8 @@ pub(super) fn checked(path: &Path, file: &CheckedFile) {
     ));
 }
 
-/// Masks the values that look like credentials, because this output often ends up in a CI log.
-pub(super) fn mask_secrets(plan: &mut JobsPlan) {
-    for job in &mut plan.jobs {
-        changes::mask_secrets(&mut job.changes);
-    }
+/// Masks the secrets that the mistakes quote.
+fn mask_secrets(plan: &mut JobsPlan) {
     for mistake in &mut plan.mistakes {
         mistake.message = output::diagnostic(&mistake.message);
     }

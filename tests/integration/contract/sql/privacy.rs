@@ -1,0 +1,123 @@
+//! What others can learn from a job's errors, and do to its keys.
+
+use aedile_database::without_quotations;
+use aedile_sql::internal::{Grantee, TableAccess};
+
+use super::*;
+
+aedile_tests_support::for_each_database!(an_error_marks_what_can_come_from_a_row);
+
+async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
+    const DELETE: &str = "DELETE FROM person";
+    let mut app = App::new(kind).await;
+    app.run("CREATE TABLE person (name VARCHAR(20) PRIMARY KEY); INSERT INTO person VALUES ('jane doe')").await;
+    let trigger = "CREATE TRIGGER keep BEFORE DELETE ON person FOR EACH ROW";
+    let (trigger, statements) = match kind {
+        Kind::Postgres => (
+            format!(
+                "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'keep %', OLD.name \
+                 USING ERRCODE = '42501', HINT = OLD.name; END $$; {trigger} EXECUTE FUNCTION keep()"
+            ),
+            &[
+                (DELETE, "insufficient_privilege"),
+                ("SELECT to_tsquery(name) FROM person", "syntax_error"),
+                (
+                    "SELECT name::int FROM person",
+                    "invalid_text_representation",
+                ),
+                (
+                    "DO $$BEGIN ASSERT false, (TABLE person); END$$",
+                    "assert_failure",
+                ),
+            ][..],
+        ),
+        Kind::Mariadb => (
+            format!(
+                "{trigger} SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = OLD.name, MYSQL_ERRNO = 1451"
+            ),
+            &[
+                (DELETE, "user_defined_exception"),
+                (
+                    "UPDATE account SET balance = (SELECT name FROM person)",
+                    "invalid_datetime_format",
+                ),
+                (
+                    "UPDATE account SET balance = (SELECT extractvalue('<a/>', name) FROM person)",
+                    "general_error",
+                ),
+            ][..],
+        ),
+        Kind::Sqlite => (
+            format!("{trigger} BEGIN SELECT RAISE(ABORT, 'jane'); END"),
+            &[
+                (DELETE, "integrity_constraint_violation"),
+                (
+                    "SELECT json_extract('{}', name) FROM person",
+                    "syntax_error_or_access_rule_violation",
+                ),
+            ][..],
+        ),
+    };
+    app.run(&trigger).await;
+    for (statement, name) in statements {
+        let error = app.tick().autocommit(statement).await.unwrap_err();
+        assert_eq!(without_quotations(&error.message), *name, "{error}");
+    }
+    let raised = app.tick().autocommit(DELETE).await.unwrap_err();
+    assert!(raised.message.contains("jane"), "{raised}");
+    for (statement, name) in [
+        ("DELETE FROM missing", "missing"),
+        ("SELECT missing FROM person", "missing"),
+        ("SELECT 1 FROM person WHERE WHERE", "WHERE"),
+        ("UPDATE account SET balance = NULL", "balance"),
+    ] {
+        let error = app.tick().autocommit(statement).await.unwrap_err();
+        assert!(without_quotations(&error.message).contains(name), "{error}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn default_privileges_give_no_other_role_a_write_to_the_keys() {
+    let server = databases::Cluster::start().await.unwrap();
+    let url = server.url("postgres");
+    let mut raw = Raw::connect(&url).await.unwrap();
+    raw.run(&format!(
+        "{ACCOUNT}; CREATE ROLE anon; CREATE USER \"back up\"; \
+         ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC, anon, \"back up\""
+    ))
+    .await
+    .unwrap();
+    assert_eq!(Tick::at(&url).add_once("a").await, Ok(true));
+    let users = async || {
+        let mut found = entry(&url, |_| {})
+            .check(&clock())
+            .await
+            .unwrap()
+            .key_users
+            .unwrap();
+        found.sort();
+        found
+    };
+    let (anon, backup) = (
+        Grantee::Assumed("anon".into()),
+        Grantee::Login("\"back up\"".into()),
+    );
+    assert_eq!(
+        users().await,
+        [
+            (anon.clone(), TableAccess::Read),
+            (backup.clone(), TableAccess::Read)
+        ]
+    );
+
+    // What an administrator grants later stays.
+    raw.run("GRANT INSERT ON aedile_transaction_key TO \"back up\"")
+        .await
+        .unwrap();
+    assert_eq!(Tick::at(&url).add_once("b").await, Ok(true));
+    assert_eq!(
+        users().await,
+        [(anon, TableAccess::Read), (backup, TableAccess::Write)]
+    );
+}
