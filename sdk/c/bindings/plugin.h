@@ -1712,8 +1712,8 @@ extern bool aedile_maintenance_job_should_stop(void);
 // 
 // Since Aedile 0.1.0.
 extern uint64_t aedile_maintenance_job_seed(void);
-// The next number of `wasi:random`'s generator, for a module without WASI. It derives from
-// `seed`, unless the tick is live and the manifest's `randomness` is `unpredictable`.
+// The next number of `wasi:random`'s generator, for a module without WASI. It is
+// unpredictable in a live tick, and derives from `seed` in a dry run.
 // 
 // Since Aedile 0.1.4.
 extern uint64_t aedile_maintenance_job_random(void);
@@ -1775,12 +1775,14 @@ extern bool aedile_maintenance_state_get_stream(aedile_maintenance_state_stream_
 // 
 // Since Aedile 0.1.0.
 extern void aedile_maintenance_state_nodes(aedile_maintenance_state_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_node_t *ret);
-// The value of a key. Any key may be read.
+// The value of a key. A key that the job may not read, such as another job's, ends the
+// tick.
 // 
 // Since Aedile 0.1.0.
 extern bool aedile_maintenance_state_kv_get(plugin_string_t *key, plugin_list_u8_t *ret);
 // Entries whose key starts with `prefix`, in byte order. A page ends early when it
-// reaches the size limit of a host call.
+// reaches the size limit of a host call. The keys that the job may not read are left out,
+// and a prefix that could have no others ends the tick.
 // 
 // Since Aedile 0.1.0.
 extern void aedile_maintenance_state_kv_scan(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_kv_entry_t *ret);

@@ -58,8 +58,8 @@ declare module 'aedile:maintenance/job@0.1.0' {
    */
   export function seed(): bigint;
   /**
-   * The next number of `wasi:random`'s generator, for a module without WASI. It derives from
-   * `seed`, unless the tick is live and the manifest's `randomness` is `unpredictable`.
+   * The next number of `wasi:random`'s generator, for a module without WASI. It is
+   * unpredictable in a live tick, and derives from `seed` in a dry run.
    * 
    * Since Aedile 0.1.4.
    */

@@ -74,14 +74,16 @@ declare module 'aedile:maintenance/state@0.1.0' {
    */
   export function nodes(after: NodeId | undefined, limit: number): Array<Node>;
   /**
-   * The value of a key. Any key may be read.
+   * The value of a key. A key that the job may not read, such as another job's, ends the
+   * tick.
    * 
    * Since Aedile 0.1.0.
    */
   export function kvGet(key: string): Uint8Array | undefined;
   /**
    * Entries whose key starts with `prefix`, in byte order. A page ends early when it
-   * reaches the size limit of a host call.
+   * reaches the size limit of a host call. The keys that the job may not read are left out,
+   * and a prefix that could have no others ends the tick.
    * 
    * Since Aedile 0.1.0.
    */

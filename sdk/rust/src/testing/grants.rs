@@ -50,4 +50,5 @@ pub(super) const GRANTS: &[&str] = &[
     "sql.execute",
     "secrets.get",
     "health.jobs",
+    "state.read",
 ];

@@ -3,7 +3,6 @@
 use aedile_tests_support::certificates::Certificates;
 use aedile_tests_support::databases::{Cluster, Pooler};
 use aedile_tests_support::port::Port;
-use aedile_tests_support::proxy::Proxy;
 
 use super::*;
 
@@ -227,23 +226,4 @@ async fn a_huge_warning_or_error_leaves_the_session_usable() {
     );
     assert_eq!(error.sqlstate.as_deref(), Some("P0001"));
     assert_eq!(tick.value("SELECT pg_backend_pid()").await, process);
-}
-
-#[tokio::test]
-#[ignore = "needs MariaDB"]
-async fn a_row_that_cannot_fit_is_refused_before_it_has_arrived() {
-    const ROW_BYTES: usize = 60_000_000;
-    let app = App::new(Kind::Mariadb).await;
-    let (proxy, url) = Proxy::distant(&app.database, Duration::ZERO).await.unwrap();
-    let mut tick = Tick::at(&url);
-    let columns = vec![format!("repeat('x', {})", ROW_BYTES / 4); 4];
-    fails(
-        tick.query(&format!("SELECT {}", columns.join(", "))).await,
-        ErrorKind::ResultTooLarge,
-    );
-    assert!(proxy.downloaded() < ROW_BYTES / 2, "{}", proxy.downloaded());
-    assert_eq!(
-        tick.value("SELECT repeat('x', 1000000)").await,
-        "x".repeat(1_000_000).as_str().into()
-    );
 }

@@ -16,6 +16,8 @@ enum Quirk {
     Refuses(&'static [&'static str]),
     /// It demands the token with this packet.
     Demands(&'static [u8]),
+    /// It stalls once it has passed on this many bytes of a session's answers.
+    Stalls(u64),
 }
 
 /// A server's database behind a TCP port and a socket.
@@ -88,7 +90,17 @@ async fn serve(
     }
     write(&mut client, (4, &verdict)).await?;
     let (mut from_client, mut to_client) = tokio::io::split(client);
-    let (mut from_server, mut to_server) = server.into_split();
+    let (from_server, mut to_server) = server.into_split();
+    let answers = async {
+        let limit = match quirk {
+            Quirk::Stalls(bytes) => bytes,
+            _ => u64::MAX,
+        };
+        if tokio::io::copy(&mut from_server.take(limit), &mut to_client).await? == limit {
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    };
     let requests = async {
         loop {
             let (number, mut payload) = read(&mut from_client).await?;
@@ -102,7 +114,7 @@ async fn serve(
     };
     tokio::select! {
         ended = requests => ended,
-        ended = tokio::io::copy(&mut from_server, &mut to_client) => ended.map(drop),
+        ended = answers => ended,
     }
 }
 
@@ -135,7 +147,9 @@ async fn only_a_refusal_that_would_change_results_or_waits_stops_a_job() {
         (&["innodb_lock_wait_timeout = "], false),
     ] {
         let relay = Relay::start(&server, Quirk::Refuses(refused)).await;
-        let added = Tick::at(&relay.urls[0]).add_once(&refused.concat()).await;
+        let added = Tick::at(&relay.urls[0])
+            .add_once(&hex::encode(refused.concat()))
+            .await;
         assert_eq!(added.is_ok(), works, "{refused:?}: {added:?}");
     }
     assert_eq!(
@@ -189,4 +203,19 @@ async fn the_password_itself_is_sent_only_in_private() {
             assert_eq!(answer.is_ok(), expected, "{url}{parameter}: {answer:?}");
         }
     }
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_row_that_cannot_fit_is_refused_before_it_has_arrived() {
+    let (server, _raw) = server().await;
+    let relay = Relay::start(&server, Quirk::Stalls(1_100_000)).await;
+    let mut tick = Tick::at(&relay.urls[0]);
+    tick.budget.time = PATIENCE;
+    fails(
+        tick.query("SELECT repeat('x', 15000000)").await,
+        ErrorKind::ResultTooLarge,
+    );
+    let fitting = tick.value("SELECT repeat('x', 1000000)").await;
+    assert!(fitting == Value::Text("x".repeat(1_000_000)));
 }

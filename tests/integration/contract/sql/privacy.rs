@@ -42,8 +42,8 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
                     "invalid_datetime_format",
                 ),
                 (
-                    "UPDATE account SET balance = (SELECT extractvalue('<a/>', name) FROM person)",
-                    "general_error",
+                    "SET sql_mode = (SELECT name FROM person)",
+                    "syntax_error_or_access_rule_violation",
                 ),
             ][..],
         ),

@@ -36,7 +36,10 @@ const STATEMENTS: [(&str, &str); 5] = [
         "search",
         "SELECT to_tsquery(email), '{\\\"apikey\\\": \\\"<job:statement-key>\\\"}' FROM people",
     ),
-    ("name", "DO $$BEGIN PERFORM FROM missing_table; END$$"),
+    (
+        "name",
+        "DO $$BEGIN PERFORM seen FROM people a, people b; END$$",
+    ),
     ("link", "SELECT 'host=db password=<job:connection-string>'"),
 ];
 
@@ -161,13 +164,13 @@ fn run(site: &Site, line: &str) -> (Option<i32>, String) {
 fn search(site: &Site, line: &str) -> (Option<i32>, String) {
     let (code, text) = run(site, line);
     assert!(!text.contains("\nUsage:"), "{line}: {text}");
-    site.assert_absent(CREDENTIALS, &format!("`{line}`"), &text);
+    site.look_for(CREDENTIALS, &format!("`{line}`"), &text);
     (code, text)
 }
 
 fn search_both_forms(site: &Site, line: &str) {
     search(site, line);
-    site.assert_absent(
+    site.look_for(
         CREDENTIALS,
         &format!("`{line} --json`"),
         &run(site, &format!("{line} --json")).1,
@@ -196,7 +199,7 @@ fn jobs_file() -> String {
         job(
             "pagerduty.ops".to_owned(),
             often,
-            "url = 'ORIGIN/alerts/pagerduty/', secret = 'pagerduty'".to_owned(),
+            "url = 'ORIGIN/alerts/pagerduty/v2', secret = 'pagerduty'".to_owned(),
         ),
     ];
     [
@@ -258,7 +261,7 @@ pub(super) fn run_all(site: &Site) {
         search_both_forms(site, &line.replace("REQUEST", request));
     }
     let (_, exported) = run(site, "export");
-    site.assert_absent(&[Class::Node], "`export`", &exported);
+    site.look_for(&[Class::Node], "`export`", &exported);
     assert!(exported.contains(&site.plant("ORIGIN/ping/<job:path>?key=<job:query>")));
     assert_all_are_listed(site);
 }

@@ -53,11 +53,11 @@ async fn search(metadata: Kind) {
     commands::deploy(&site);
 
     let messages = notifications(&site).await;
-    site.assert_absent(ALL, "a notification", &messages);
+    site.look_for(ALL, "a notification", &messages);
     for text in [
         "raise_exception (SQLSTATE P0001)",
         "syntax_error",
-        "missing_table",
+        "is ambiguous",
     ] {
         assert!(messages.contains(text), "{text} is not in {messages}");
     }
@@ -67,7 +67,7 @@ async fn search(metadata: Kind) {
     assert_eq!([guarded.stop(), open.stop()], [Some(0); 2]);
     commands::run_last(&site);
     for node in [guarded, open] {
-        site.assert_absent(CREDENTIALS, "a node's log", &node.log());
+        site.look_for(CREDENTIALS, "a node's log", &node.log());
     }
     search_files(&site, &site.path("state"));
     site.assert_none_found();
@@ -75,27 +75,25 @@ async fn search(metadata: Kind) {
 
 /// Waits until each notifier has reported each failing job, and returns their messages.
 async fn notifications(site: &Site) -> String {
-    let (messages, _) = until("all notifications", BOUND * 3, async || {
-        let received = site.received();
-        let is_reported = |notifier: &str, job: &str| {
-            let mut own = received
-                .iter()
-                .filter(|(head, _)| head.contains(&format!("/{notifier}/")));
-            own.any(|(_, body)| body.contains(job))
-        };
-        let mut notifiers = FORMATS.iter().chain(&["pagerduty"]);
-        let is_complete =
-            notifiers.all(|notifier| FAILING.iter().all(|job| is_reported(notifier, job)));
-        let messages = received
-            .iter()
-            .filter(|(head, _)| head.contains("/alerts/"));
-        is_complete.then(|| messages.map(|(_, body)| body.as_str()).collect::<String>())
-    })
-    .await;
+    let messages_to = |path: &str| -> String {
+        let received = site.received().into_iter();
+        received
+            .filter(|(head, _)| head.contains(path))
+            .map(|(_, body)| body.replace('\u{200b}', ""))
+            .collect()
+    };
+    for notifier in FORMATS.iter().chain(&["hook", "pagerduty"]) {
+        for job in FAILING {
+            until(&format!("{job} in {notifier}"), BOUND, async || {
+                messages_to(&format!("/alerts/{notifier}/"))
+                    .contains(job)
+                    .then_some(())
+            })
+            .await;
+        }
+    }
     // PagerDuty is the routing key's own receiver.
-    messages
-        .replace('\u{200b}', "")
-        .replace(&site.plant("<node:routing-key>"), "")
+    messages_to("/alerts/").replace(&site.plant("<node:routing-key>"), "")
 }
 
 async fn search_routes(site: &Site, guarded: &Node, open: &Node) {
@@ -155,8 +153,8 @@ async fn search_routes(site: &Site, guarded: &Node, open: &Node) {
                 GUARDED.contains(&template.as_str()),
                 "{path}"
             );
-            site.assert_absent(CREDENTIALS, path, &(reply.1 + &ask(&local, path).await.1));
-            site.assert_absent(&[Class::Node], path, &ask(&administrator, path).await.1);
+            site.look_for(CREDENTIALS, path, &(reply.1 + &ask(&local, path).await.1));
+            site.look_for(&[Class::Node], path, &ask(&administrator, path).await.1);
         }
     }
     let job: Value = administrator.get("/api/v1/plugins/http.ping").await;
@@ -165,7 +163,7 @@ async fn search_routes(site: &Site, guarded: &Node, open: &Node) {
         let reply = administrator
             .post(&format!("/api/v1/{path}"), &json!({}))
             .await;
-        site.assert_absent(&[Class::Node], path, &reply.body);
+        site.look_for(&[Class::Node], path, &reply.body);
     }
 }
 
@@ -190,5 +188,5 @@ fn search_files(site: &Site, path: &Path) {
     let is_private = path.metadata().unwrap().permissions().mode() & 0o077 == 0;
     let classes = if is_private { &[Class::Node] } else { ALL };
     let text = String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned();
-    site.assert_absent(classes, &path.display().to_string(), &text);
+    site.look_for(classes, &path.display().to_string(), &text);
 }

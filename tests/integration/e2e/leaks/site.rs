@@ -40,7 +40,7 @@ const SETTINGS: &str = r#"
 log-level = "debug"
 heartbeat = "1s"
 storage = "file://DIR/state/store"
-cache-dir = "off"
+picomq-url = "http://CLOSED"
 http-allow = ["http.*=ORIGIN X-Key=file:DIR/header", "notify.*=ORIGIN", "pagerduty.*=ORIGIN", "notify.hook=ORIGIN @url=env:HOOK"]
 http-proxy = "http://ann:<node:proxy-password>@CLOSED"
 http-proxy-except = "127.0.0.1"
@@ -65,14 +65,12 @@ const FILES: [(&str, &str); 4] = [
         "url",
         "host=127.0.0.1 port=1 user=job password=<node:url-file>",
     ),
-    (
-        "credentials",
-        "ROUTING_KEY=<node:routing-key>\nHOOK=ORIGIN/alerts/hook/<node:webhook>\n",
-    ),
+    ("credentials", "AEDILE_PICOMQ_TOKEN=<node:picomq-token>\n"),
 ];
 
-const VARIABLES: [(&str, &str); 7] = [
-    ("AEDILE_PICOMQ_TOKEN", "<node:picomq-token>"),
+const VARIABLES: [(&str, &str); 8] = [
+    ("ROUTING_KEY", "<node:routing-key>"),
+    ("HOOK", "ORIGIN/alerts/hook/<node:webhook>"),
     ("AEDILE_REGISTRY_USER", "ann"),
     ("AEDILE_REGISTRY_PASSWORD", "<node:registry-password>"),
     ("AWS_SECRET_ACCESS_KEY", "<node:aws-key>"),
@@ -201,7 +199,7 @@ impl Site {
     }
 
     /// Notes each secret of these classes of which `text` has either half.
-    pub(super) fn assert_absent(&self, classes: &[Class], what: &str, text: &str) {
+    pub(super) fn look_for(&self, classes: &[Class], what: &str, text: &str) {
         for (place, secret) in self.planted.lock().unwrap().iter() {
             let is_wanted =
                 |class: &Class| place[1..].starts_with(&format!("{class:?}").to_lowercase());

@@ -1,6 +1,7 @@
 //! What a dry run shows of a SQL call, and what its result proves.
 
 use aedile_database::{Origin, Reply};
+use aedile_engine::credentials::masked_text;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
 use aedile_engine::{Fatal, SqlCall};
 
@@ -30,7 +31,7 @@ impl Sql {
         let (mode, name) = (open.mode, open.name.escape_debug().to_string());
         let text = text(&request.call);
         let subject = fingerprint(format!("{name} {text}").as_bytes());
-        let mut detail = format!("{name}: {}", beginning(text));
+        let mut detail = format!("{name}: {}", beginning(&masked_text(text)));
         let content = format!("{:?}", request.call);
         let gap = |reason: String| NotExercised::new(DataSource::Sql, reason);
 

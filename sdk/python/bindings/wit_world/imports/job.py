@@ -82,8 +82,8 @@ def seed() -> int:
     raise NotImplementedError
 def random() -> int:
     """
-    The next number of `wasi:random`'s generator, for a module without WASI. It derives from
-    `seed`, unless the tick is live and the manifest's `randomness` is `unpredictable`.
+    The next number of `wasi:random`'s generator, for a module without WASI. It is
+    unpredictable in a live tick, and derives from `seed` in a dry run.
     
     Since Aedile 0.1.4.
     """

@@ -202,7 +202,8 @@ def nodes(after: Optional[int], limit: int) -> List[Node]:
     raise NotImplementedError
 def kv_get(key: str) -> Optional[bytes]:
     """
-    The value of a key. Any key may be read.
+    The value of a key. A key that the job may not read, such as another job's, ends the
+    tick.
     
     Since Aedile 0.1.0.
     """
@@ -210,7 +211,8 @@ def kv_get(key: str) -> Optional[bytes]:
 def kv_scan(prefix: str, after: Optional[str], limit: int) -> List[KvEntry]:
     """
     Entries whose key starts with `prefix`, in byte order. A page ends early when it
-    reaches the size limit of a host call.
+    reaches the size limit of a host call. The keys that the job may not read are left out,
+    and a prefix that could have no others ends the tick.
     
     Since Aedile 0.1.0.
     """
