@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Usage: dist.sh BINARY DIRECTORY
 #
-# Writes an archive of the binary, its documentation and its libraries' notices, and the archive's checksum. Below its top
-# folder, the archive is laid out as an installation prefix such as /usr/local.
+# Writes an archive of the binary, its documentation and its libraries' notices, and the archive's checksum.
+# Below its top folder, the archive is laid out as an installation prefix such as /usr/local.
 set -euo pipefail
 binary=$(realpath "$1")
 mkdir -p "$2"
@@ -30,7 +30,7 @@ mkdir -p "$share/doc/aedile"
 # Only named files, because a checkout can hold credentials beside the deployment examples.
 cp -RL --parents LICENSE README.md CHANGELOG.md docs host/cli/reference.toml examples/monitoring/{README.md,alerts.yaml,grafana.json,prometheus.yml} \
     examples/deployment/{README.md,aedile.service,compose.yaml,kubernetes.yaml,jobs.toml,sample-app.sql} "$share/doc/aedile"
-xtask/notices.py >"$share/doc/aedile/THIRD-PARTY-NOTICES"
+xtask/notices.sh >"$share/doc/aedile/THIRD-PARTY-NOTICES"
 glibc=$(readelf --version-info "$aedile" | sed -n 's/.*GLIBC_\([0-9.]\+\).*/\1/p' | sort -V | tail -n 1)
 
 cd "$scratch"

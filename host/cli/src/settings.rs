@@ -101,10 +101,10 @@ settings! {
         scope: Pass,
         "The metadata database, in which the cluster keeps its state",
         "sqlite:PATH, sqlite://PATH, postgres://USER:PASSWORD@HOST:PORT/DATABASE, the same with \
-         mariadb:// or mysql://, a libpq key=value string, or file:PATH, which contains one of these and \
-         is read again for the login of each connection. Beside PicoMQ, use the value of \
-         its --meta-url. Falls back to PICO_META_URL. Pass \
-         a password in the environment, not on the command line. It is masked in all output.";
+         mariadb:// or mysql://, or a libpq key=value string. file:PATH names a file with one of \
+         these, whose login is read again for each connection. Beside PicoMQ, use the value of \
+         its --meta-url. Falls back to PICO_META_URL. Pass a password in the environment, not on \
+         the command line. It is masked in all output.";
     STORAGE = "storage", "AEDILE_STORAGE", Some("URI"), file: true, secret: true,
         scope: Pass,
         "The store: file://PATH or s3://BUCKET",
@@ -319,13 +319,13 @@ settings! {
     TRUSTED_KEYS = "trusted-keys", "AEDILE_TRUSTED_KEYS", Some("KEYS"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
         "Minisign public keys trusted to sign modules [default: signatures are not checked]",
-        "A comma-separated list of keys (RW…) or key files. A module without a valid signature is refused at \
-         deployment, and again when a node loads the module.";
+        "A comma-separated list of keys (RW…) or key files. A module without a valid signature is \
+         refused at deployment, and again when a node loads the module.";
     REQUIRE_SIGNATURE = "require-signature", "AEDILE_REQUIRE_SIGNATURE", None, file: true, secret: false,
         scope: Pass, heading: "Plugins",
         "Refuse unsigned modules [default: true with --trusted-keys]",
-        "Set it to false in the file or the variable to accept them. Built-in modules are exempt. In --plugin-dir, the signature \
-         of NAME.wasm is NAME.wasm.minisig.";
+        "Set it to false in the file or the variable to accept them. Built-in modules are exempt. \
+         In --plugin-dir, the signature of NAME.wasm is NAME.wasm.minisig.";
     PLAIN_HTTP = "plain-http", "AEDILE_PLAIN_HTTP", None, file: true, secret: false,
         "Connect to the registry over HTTP instead of HTTPS",
         "Intended for a local registry. Passwords are sent unencrypted.";

@@ -75,6 +75,33 @@ pub fn keys_with_tokens(config: &Map<String, Value>) -> impl Iterator<Item = &st
     })
 }
 
+/// The top-level key in which a new configuration repeats a credential of the old one as it is shown.
+pub fn key_with_copied_mask<'a>(
+    old: &Map<String, Value>,
+    new: &'a Map<String, Value>,
+) -> Option<&'a str> {
+    let found = new.iter().find(|(key, new)| {
+        old.get(*key)
+            .is_some_and(|old| is_copied_mask(Place::Other.inside(key), old, new))
+    });
+    found.map(|(key, _)| key.as_str())
+}
+
+fn is_copied_mask(place: Place, old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::String(old), Value::String(new)) => new != old && *new == masked(place, old),
+        (Value::Array(old), Value::Array(new)) => {
+            let mut pairs = old.iter().zip(new);
+            pairs.any(|(old, new)| is_copied_mask(place, old, new))
+        }
+        (Value::Object(old), Value::Object(new)) => new.iter().any(|(key, new)| {
+            old.get(key)
+                .is_some_and(|old| is_copied_mask(place.inside(key), old, new))
+        }),
+        _ => false,
+    }
+}
+
 /// Replaces the [`tokens`] of a configuration in a message about it.
 pub fn conceal(message: &str, config: &Value) -> String {
     let tokens = tokens(config).into_iter();

@@ -111,7 +111,6 @@ fn check_table(site: &Site, origin: &str, real: &mut Command) {
     assert!(faults.is_empty(), "{faults}");
 }
 
-/// `contract.rs` covers a manifest without `randomness`.
 fn check_randomness(site: &Site) {
     let live = || site.request(0, "random")["run"]["summary"].to_string();
     let (first, second) = (live(), live());

@@ -190,8 +190,8 @@ pub(crate) fn document(routes: impl Iterator<Item = (&'static str, Operation)>) 
             "type": "http",
             "scheme": "bearer",
             "description": "The admin token (--admin-token-file). POST requests always require \
-                            it. If the node has one, so do plugins, their revisions and the log of a run. On a \
-                            non-loopback address, so does everything but the probes.",
+                            it. If the node has one, so do plugins, their revisions and the log \
+                            of a run. On a non-loopback address, so does everything but the probes.",
         }}},
     });
     let mut schemas = Schemas::default();

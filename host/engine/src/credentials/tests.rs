@@ -101,3 +101,22 @@ fn only_what_is_no_ordinary_word_is_a_token() {
     assert!(keys.eq(["statements", "url"]));
     assert_eq!(conceal("near made-up-1", &config), "near ***");
 }
+
+#[test]
+fn a_mask_that_is_copied_back_is_recognised() {
+    let copied = |old: Value, new: Value| {
+        key_with_copied_mask(old.as_object().unwrap(), new.as_object().unwrap()).map(str::to_owned)
+    };
+    for old in [
+        json!({"a": "https://h/hook"}),
+        json!({"a": ["SELECT 1", "SELECT 'Bearer made-up-1'"]}),
+        json!({"a": {"headers": {"X-Team": "ops"}}}),
+    ] {
+        let mut shown = old.clone();
+        mask("", &mut shown);
+        assert_eq!(copied(old.clone(), shown.clone()).as_deref(), Some("a"));
+        assert_eq!(copied(old.clone(), old), None);
+        assert_eq!(copied(shown.clone(), shown.clone()), None);
+        assert_eq!(copied(json!({}), shown), None);
+    }
+}

@@ -80,13 +80,13 @@ impl FileSettings {
             names: file.grants.clone(),
             kv_prefixes: file.kv_prefixes.clone(),
         };
-        safe.names.retain(|name| !is_destructive(name));
+        safe.names.retain(|name| !grant_needs_consent(name));
         safe.kv_prefixes.retain(|prefix| !overlaps_picomq(prefix));
         let added = safe.add_to(record);
         added.map_err(|error| invalid(error.to_string()))?;
         if let Some(withheld) = permissions_beyond(file, record) {
             tracing::warn!(
-                "{path} cannot grant destructive permissions in a deploy; to grant them, run \
+                "{path} cannot grant permissions that must be given by name; to grant them, run \
                  `aedile plugin grant {plugin} {withheld}`"
             );
         }
@@ -123,7 +123,7 @@ impl FileSettings {
     }
 }
 
-fn is_destructive(grant: &str) -> bool {
+fn grant_needs_consent(grant: &str) -> bool {
     grant
         .parse()
         .is_ok_and(|grant: Grant| grant.needs_consent())
@@ -138,7 +138,7 @@ fn overlaps_picomq(prefix: &str) -> bool {
 pub(crate) fn needs_consent(permission: &str) -> bool {
     match permission.strip_prefix(KEY_PREFIX) {
         Some(prefix) => overlaps_picomq(prefix),
-        None => is_destructive(permission),
+        None => grant_needs_consent(permission),
     }
 }
 

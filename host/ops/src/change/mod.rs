@@ -85,6 +85,7 @@ impl Step {
             report.needs_preview = true;
             let versions = editor.versions();
             if let Some(before) = versions.live.or(versions.candidate) {
+                validate::refuse_copied_mask(editor.name, &before.record, &record)?;
                 report.dropped_keys = dropped_keys(&before.record.config, &record.config);
             }
             if !self.has_own_preflight() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_clock::Workers;
-use aedile_engine::credentials::conceal;
+use aedile_engine::credentials::{conceal, key_with_copied_mask};
 use aedile_engine::{Engine, Inspection, LoadError, Plugin, TickEnd};
 use aedile_runtime::PluginSettings;
 use aedile_runtime::control::Record;
@@ -42,6 +42,18 @@ pub(crate) async fn check_manifest(
             .map_err(Error::refused(&name))?;
     }
     Ok(settings)
+}
+
+/// Refuses a configuration that was copied from masked output, and so would lose a credential.
+pub(crate) fn refuse_copied_mask(plugin: &str, old: &Record, new: &Record) -> Result<(), Error> {
+    match key_with_copied_mask(&old.config, &new.config) {
+        Some(key) => Err(Error::Invalid(format!(
+            "`{}` has `***` in place of its stored value; `aedile export {plugin}` prints the \
+             configuration in full",
+            key.escape_debug()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Checks new settings against a module, without a tick.

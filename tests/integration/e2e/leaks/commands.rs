@@ -260,6 +260,8 @@ pub(super) fn run_all(site: &Site) {
     for line in COMMANDS {
         search_both_forms(site, &line.replace("REQUEST", request));
     }
+    let masked = r#"plugin set http.ping --plugin-config={"url":"ORIGIN/***"} --yes"#;
+    assert_eq!(search(site, masked).0, Some(2));
     let (_, exported) = run(site, "export");
     site.look_for(&[Class::Node], "`export`", &exported);
     assert!(exported.contains(&site.plant("ORIGIN/ping/<job:path>?key=<job:query>")));
