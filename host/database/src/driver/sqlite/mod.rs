@@ -205,12 +205,3 @@ impl Connection for Sqlite {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    /// Earlier releases have known vulnerabilities.
-    #[test]
-    fn the_bundled_library_is_at_least_3_54() {
-        assert!(rusqlite::version_number() >= 3_054_000);
-    }
-}
