@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use crate::audience::{Audience, token_is_valid};
 use crate::metrics;
 use crate::options::AdminOptions;
 use crate::program;
@@ -29,8 +30,13 @@ pub(crate) async fn handle(
     request: Request,
     next: Next,
 ) -> Response {
+    let audience = Audience::of(&app.options, request.headers());
     let mut response = match admit(&app, &request) {
-        Ok(()) => run_limited(&app, request, next).await,
+        Ok(()) => {
+            audience
+                .filter(run_limited(&app, request, next).await)
+                .await
+        }
         Err(refused) => refuse(refused),
     };
     finish(&mut response);
@@ -256,17 +262,6 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
     }
     let text = "cross-origin requests are not allowed".to_owned();
     Err(("origin", Problem::new(403, "origin", text)))
-}
-
-/// Whether the request's token is valid; `None` if none was sent or configured.
-pub(crate) fn token_is_valid(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
-    let given = headers.get(header::AUTHORIZATION)?;
-    let token = options.token.as_ref()?;
-    let right = given.to_str().ok().and_then(|given| {
-        let (scheme, given) = given.split_once(' ')?;
-        Some(scheme.eq_ignore_ascii_case("bearer") && token.is(given.trim()))
-    });
-    Some(right.unwrap_or(false))
 }
 
 fn check_token(app: &AppState, headers: &HeaderMap, changes: bool) -> Result<(), Refused> {

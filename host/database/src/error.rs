@@ -112,8 +112,8 @@ impl Error {
 
     pub(crate) fn result_too_large(limit: usize) -> Self {
         let message = format!(
-            "the result exceeds {limit} bytes; read it in pages with LIMIT, or raise the limit \
-             host-call-bytes"
+            "the result exceeds {limit} bytes; select less, read it in pages with LIMIT, or \
+             raise the limit host-call-bytes"
         );
         Self::new(ErrorKind::ResultTooLarge, message)
     }

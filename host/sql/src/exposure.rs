@@ -48,7 +48,7 @@ pub enum Writers {
 }
 
 /// A PostgreSQL statement that runs `creation`. If that creates the table, PUBLIC loses all privileges
-/// on it, and the `writers` all but `SELECT`, which a backup needs.
+/// on it and on its sequence, and the `writers` all but `SELECT`, which a backup needs.
 pub fn create_protected(creation: &str, table: &str, writers: Writers) -> String {
     let text = |text| Syntax::Postgres.encode(Literal::Text(text));
     let spared = match writers {
@@ -63,7 +63,9 @@ pub fn create_protected(creation: &str, table: &str, writers: Writers) -> String
         "DECLARE granted record; BEGIN {creation}; \
          FOR granted IN SELECT c.oid::regclass AS relation, a.privilege_type, a.grantee \
            FROM pg_class c, aclexplode(c.relacl) a \
-           WHERE c.oid = to_regclass({table}) AND c.xmin::text::bigint = txid_current() % 4294967296 \
+           WHERE c.oid IN (SELECT to_regclass({table}) UNION ALL SELECT objid FROM pg_depend \
+               WHERE classid = 'pg_class'::regclass AND refobjid = to_regclass({table})) \
+             AND c.xmin::text::bigint = txid_current() % 4294967296 \
              AND a.grantee <> c.relowner \
              AND CASE WHEN a.grantee = 0 THEN true ELSE a.privilege_type <> 'SELECT' AND NOT {spared} END \
          LOOP EXECUTE format('REVOKE %s ON %s FROM %s', granted.privilege_type, granted.relation, \

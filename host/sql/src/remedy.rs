@@ -8,7 +8,8 @@ fn certificate_remedy(fault: Fault) -> &'static str {
     match fault {
         Fault::UnknownIssuer | Fault::OldVersion | Fault::CaAsServer => {
             "set sslrootcert (MySQL: ssl-ca) to the PEM file of the root authority that signed the \
-             server's certificate, and have the server send any intermediate certificates"
+             server's certificate, and have the server send any intermediate certificates. Without \
+             sslrootcert, ~/.postgresql/root.crt applies"
         }
         Fault::BadSignature => {
             "check that sslrootcert (MySQL: ssl-ca) has the authority that signed the server's \
@@ -16,7 +17,7 @@ fn certificate_remedy(fault: Fault) -> &'static str {
         }
         Fault::WrongName => {
             "connect by a name that the certificate has, or reissue it with this one as its \
-             subjectAltName"
+             subjectAltName. To check only its private authority, use verify-ca (MySQL: VERIFY_CA)"
         }
         Fault::Revocation => {
             "sslcrl or ~/.postgresql/root.crl needs a current list from each authority, and the \

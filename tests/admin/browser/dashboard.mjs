@@ -55,6 +55,9 @@ await page.waitForFunction((text) => document.querySelector('#left').textContent
 await has('#lease-list', /sweeps.*(anna|bert)-.* left/);
 const cleaned = page.locator('.run', { hasText: 'cleaner' }).first();
 await cleaned.locator('button').click();
+await cleaned.getByRole('button', { name: 'Unlock to see the log' }).click();
+await page.locator('#token').fill(process.env.TOKEN);
+await page.keyboard.press('Enter');
 await cleaned.locator('.more', { hasText: /CleanDestroyedObjects: \d+ applied/ }).waitFor();
 await shoot('follower');
 await checkPluginPage({ page, has, shoot, happen });
@@ -80,6 +83,7 @@ await shoot('failed');
 await page.goBack();
 
 // Somebody who has no token changes nothing.
+await page.getByRole('button', { name: 'Lock', exact: true }).click();
 const expiry = page.locator('#plugin-expiry');
 await expiry.getByRole('button', { name: 'Disable' }).click();
 await page.locator('#token').fill('not-the-token-at-all');

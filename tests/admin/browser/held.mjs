@@ -18,9 +18,10 @@ try {
   }
 
   await page.locator('#job-list .name', { hasText: 'row-ttl.all' }).click();
-  await page.locator('.single .held').getByRole('button', { name: 'Approve…' }).click();
+  await page.locator('.locked button').click();
   await page.locator('#token').fill(String(process.env.TOKEN));
   await page.keyboard.press('Enter');
+  await page.locator('.single .held').getByRole('button', { name: 'Approve…' }).click();
   await page.locator('#held-summary', { hasText: '<img src=x>' }).waitFor();
   assert.equal(await page.locator('main img, dialog img').count(), 0);
   await page.locator('#who').fill('ann');

@@ -71,6 +71,10 @@ async function checkRunPage() {
 
   const mark = page.locator(`${row('sql.totals')} .mark`);
   await mark.click();
+  await page.locator('.locked button').click();
+  await page.locator('#token').fill(String(process.env.TOKEN));
+  await page.keyboard.press('Enter');
+  await page.locator('#confirm').waitFor({ state: 'detached' });
   for (const text of [/Attempts1/, /Duration\d/, /SqlStatement: .*1 rejected/, /no such table/]) await has('#run', text);
   await has('#sql pre', 'DELETE FROM `<img src=x>`');
   await shoot('run');
@@ -151,10 +155,6 @@ async function checkRefreshes() {
 
 async function checkRecovery() {
   await visit('#/');
-  await button('Unlock').click();
-  await page.locator('#token').fill(String(process.env.TOKEN));
-  await page.keyboard.press('Enter');
-  await page.locator('#confirm').waitFor({ state: 'detached' });
   await runNow('sql.create');
   await has(`${row('sql.create')} .health`, 'OK');
   await runNow('sql.totals');

@@ -8,7 +8,8 @@ import assert from 'node:assert/strict';
  */
 export async function checkSchedule({ page, has, shoot }) {
   const url = `${new URL('/api/v1/plugins/sql.totals', page.url())}`;
-  const stored = async () => (await (await page.request.get(url)).json()).live.record.schedule;
+  const headers = { Authorization: `Bearer ${process.env.TOKEN}` };
+  const stored = async () => (await (await page.request.get(url, { headers })).json()).live.record.schedule;
   const field = page.locator('#schedule-text');
 
   /** @param {string} kind */
@@ -52,7 +53,7 @@ export async function checkSchedule({ page, has, shoot }) {
   await page.keyboard.press('Enter');
   await page.locator('#who').waitFor();
   await page.request.post(`${url}/set`, {
-    headers: { Authorization: `Bearer ${process.env.TOKEN}` },
+    headers,
     data: { settings: { cron: '0 4 * * *', deadline: '2h' } },
     failOnStatusCode: true,
   });

@@ -47,7 +47,7 @@ async fn every_response_matches_the_openapi_document() {
         (&json!("done"), &json!(false))
     );
     let path = format!("/api/v1/runs/{}", run["run"].as_str().unwrap());
-    let detail = client.get(&path).await["detail"].clone();
+    let detail = client.with(TOKEN).get(&path).await["detail"].clone();
     let deletions = detail["deletions"].as_object().unwrap();
     assert_eq!(
         deletions.values().filter_map(Value::as_u64).sum::<u64>(),
@@ -79,7 +79,7 @@ async fn every_response_matches_the_openapi_document() {
         let points = client.get(&format!("/api/v1/backlog{span}")).await;
         assert!(!points["points"].as_array().unwrap().is_empty());
     }
-    let plugins = client.get("/api/v1/plugins").await;
+    let plugins = client.with(TOKEN).get("/api/v1/plugins").await;
     let names: Vec<_> = plugins["plugins"]
         .as_array()
         .unwrap()
@@ -124,7 +124,10 @@ async fn every_response_matches_the_openapi_document() {
         .ask("GET", "/api/v1/backlog?span=year", &[], None)
         .await;
     assert_eq!(bad.status, 400);
-    let gone = client.ask("GET", "/api/v1/runs/a.1.2.b", &[], None).await;
+    let gone = client
+        .with(TOKEN)
+        .ask("GET", "/api/v1/runs/a.1.2.b", &[], None)
+        .await;
     assert_eq!(gone.status, 404);
     assert_eq!(
         client.get("/api/v1/openapi.json").await,

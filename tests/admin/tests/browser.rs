@@ -320,7 +320,10 @@ async fn suspend_requests(operator: &Operator) {
 
 /// Asserts that the dashboard's actions appear in the revision history.
 async fn done_by_the_page(client: &Client) {
-    let history = client.get("/api/v1/plugins/expiry/history").await;
+    let history = client
+        .with(TOKEN)
+        .get("/api/v1/plugins/expiry/history")
+        .await;
     let revisions = history["revisions"].as_array().unwrap();
     let done = revisions.iter().map(|revision| {
         let of = |field: &str| revision["record"][field].as_str().unwrap();

@@ -3,6 +3,7 @@
 use aedile_clock::UnixMillis;
 use aedile_log::internal::record_runs;
 use aedile_log::{LogOptions, RunRecord};
+use aedile_tests_admin::TOKEN;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::Environment;
 use aedile_tests_support::logs::open;
@@ -61,7 +62,10 @@ async fn a_poller_hides_no_other_run() {
     assert_eq!(list("plugin=poller&limit=1000").await.len(), 300);
     for name in ["job.7.1.1.10.0.0.1", RUN_ID] {
         assert_eq!(
-            client.get(&format!("/api/v1/runs/{name}")).await["outcome"],
+            client
+                .with(TOKEN)
+                .get(&format!("/api/v1/runs/{name}"))
+                .await["outcome"],
             "trap"
         );
     }

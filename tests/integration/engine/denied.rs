@@ -67,6 +67,8 @@ async fn each_import_is_denied_until_it_alone_is_granted() {
         let error = error.expect_err("it is not in the manifest");
         assert!(error.to_string().contains(&name), "{what}: {error}");
     }
+    // It only widens `state`.
+    seen.insert(Grant::StateRead);
     assert_eq!(seen, Grant::all().collect(), "a grant without an import");
 }
 

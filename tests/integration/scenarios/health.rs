@@ -3,15 +3,16 @@
 use aedile_admin::internal::Api;
 use aedile_runtime::Role;
 use aedile_state::Dialect::Base;
-use aedile_tests_admin::Contract;
+use aedile_tests_admin::{Contract, TOKEN};
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
 
 use crate::alerts::serve;
 use crate::cluster::{Cluster, Process, secs};
 
-/// The key that tells [`job`] how its service answers, and its values, which differ in length.
-pub(crate) const SERVICE: &str = "service";
+/// The key that tells [`job`] how its service answers, and its values, which differ in length. It is in
+/// PicoMQ's catalog, which every instance of the job may read.
+pub(crate) const SERVICE: &str = "/service";
 const UP: &str = "up";
 pub(crate) const DOWN: &str = "down";
 pub(crate) const REFUSES_ITEMS: &str = "refuses";
@@ -60,7 +61,9 @@ pub(crate) fn get(
     status: u16,
     path: &str,
 ) -> Value {
-    let request = http::Request::get(path).header("host", "localhost");
+    let request = http::Request::get(path)
+        .header("host", "localhost")
+        .header("authorization", format!("Bearer {TOKEN}"));
     let call = api.clone().call(request.body(String::new()).unwrap());
     let response = cluster.within(node.machine, |_| call);
     assert_eq!(response.status(), status, "{}", response.body());

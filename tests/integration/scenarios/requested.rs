@@ -8,16 +8,18 @@ use aedile_tests_sim::world::Server;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Process, secs};
+use crate::cluster::{Cluster, Process, key, secs};
 
-/// Returns its input. While a key of that name exists, its value decides the result: 1 is
+/// Returns its input. While it has a key of that name, its value decides the result: 1 is
 /// `reject`, 2 is `retry` and 3 is `more`.
 fn job(version: &str) -> Module {
     let source = r#"(import "aedile:maintenance/run@0.1.0" "input" (func $input (param i32)))
 (import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
+(data (i32.const 0) "aedile/kv/job/")
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (local $mode i32)
     (call $input (i32.const 2048))
-    (call $get (i32.load (i32.const 2052)) (i32.load (i32.const 2056)) (i32.const 2064))
+    (memory.copy (i32.const 14) (i32.load (i32.const 2052)) (i32.load (i32.const 2056)))
+    (call $get (i32.const 0) (i32.add (i32.const 14) (i32.load (i32.const 2056))) (i32.const 2064))
     (if (i32.load8_u (i32.const 2064)) (then
         (local.set $mode (i32.sub (i32.load8_u (i32.load (i32.const 2068))) (i32.const 48)))))
     (if (i32.eq (local.get $mode) (i32.const 1)) (then
@@ -64,7 +66,7 @@ fn running() -> (Cluster, Process) {
 }
 
 fn request(cluster: &mut Cluster, input: &str, mode: &str) -> String {
-    cluster.put(input, mode);
+    cluster.put(&key("job", input), mode);
     let asked = cluster.json(0, &format!("plugin run job --input {input}"));
     asked["request"]["id"].as_str().unwrap().to_owned()
 }
@@ -101,7 +103,7 @@ fn assert_no_keys(cluster: &mut Cluster) {
 #[test]
 fn concurrent_waits_report_their_own_runs() {
     let (mut cluster, _) = running();
-    cluster.put("2", REJECT);
+    cluster.put(&key("job", "2"), REJECT);
     let waits = [("1", 0), ("2", 6), ("3", 0)].map(|(input, code)| {
         (
             input,
@@ -140,7 +142,7 @@ fn retries_keep_input_backoff_and_count_across_a_failover() {
     cluster.advance(secs(120));
     assert_eq!(inputs(&cluster)[1..], ["7"; 7]);
 
-    cluster.put("7", SUCCEED);
+    cluster.put(&key("job", "7"), SUCCEED);
     let repeated = cluster.json(0, &format!("runs repeat {id} --wait"));
     assert_eq!(repeated["run"]["summary"], "7");
     assert_eq!(show(&mut cluster, &id), failed);
@@ -181,7 +183,7 @@ fn a_run_continues_after_a_disable_a_swap_and_a_lease_change() {
     });
     cluster.aedile(0, "plugin enable job");
     wait_for(&mut cluster, &id, "running");
-    cluster.put("1", SUCCEED);
+    cluster.put(&key("job", "1"), SUCCEED);
     assert_eq!(
         wait_for(&mut cluster, &id, "succeeded")["last_run"]["version"],
         "2.0.0"
@@ -274,7 +276,7 @@ fn a_single_pass_serves_requests_and_reports_those_left() {
             .contains("left for the next pass: 1")
     );
     assert_eq!(show(&mut cluster, &first)["state"], "succeeded");
-    cluster.put("2", SUCCEED);
+    cluster.put(&key("job", "2"), SUCCEED);
     cluster.advance(secs(2));
     cluster.aedile(0, "run --until-idle");
     assert_eq!(show(&mut cluster, &second)["state"], "succeeded");
@@ -355,7 +357,7 @@ fn finished_ticks_are_recorded_while_a_long_one_runs() {
 fn rejected_inputs_neither_delay_the_schedule_nor_roll_back() {
     let (mut cluster, node) = running();
     deploy(&mut cluster, &job("2.0.0"));
-    cluster.put("2", REJECT);
+    cluster.put(&key("job", "2"), REJECT);
     for _ in 0..6 {
         cluster.aedile(6, "plugin run job --input 2 --wait");
     }
@@ -424,7 +426,7 @@ fn a_restored_request_reports_its_new_outcome() {
     .enumerate()
     {
         cluster.crash(node.machine);
-        cluster.put("1", mode);
+        cluster.put(&key("job", "1"), mode);
         for (key, value) in &restored {
             cluster.put(key, std::str::from_utf8(value).unwrap());
         }

@@ -11,7 +11,7 @@ use crate::health::get;
 use crate::repeats::daily_in;
 
 /// The key that tells [`job`] what to do, and its values, which differ in length.
-const MODE: &str = "mode";
+const MODE: &str = "aedile/kv/job/mode";
 const END: &str = "end";
 const WORK: &str = "work";
 const PAUSE: &str = "pause";
@@ -25,13 +25,13 @@ fn job(version: &str) -> Module {
         r#"(import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
 (import "aedile:maintenance/run@0.1.0" "pause" (func $pause (param i32 i32)))
 (memory (export "memory") 4)
-(data (i32.const 0) "{MODE}")
+(data (i32.const 64) "{MODE}")
 (data (i32.const 16) "deleted 0 files")
 (data (i32.const 32) "deleted 1 file")
 (data (i32.const 48) "office hours")
 (func $is (param $length i32) (result i32) (i32.eq (i32.load (i32.const 2056)) (local.get $length)))
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
-    (call $get (i32.const 0) (i32.const {}) (i32.const 2048))
+    (call $get (i32.const 64) (i32.const {}) (i32.const 2048))
     (if (call $is (i32.const {}))
         (then (call $pause (i32.const 48) (i32.const 12)) (return (i32.const 1024))))
     (if (call $is (i32.const {}))
@@ -41,7 +41,7 @@ fn job(version: &str) -> Module {
     (if (call $is (i32.const {}))
         (then (i32.store8 (i32.const 1024) (i32.const 1))
             (i32.store8 (i32.const 1032) (i32.const 1))
-            (i32.store (i32.const 1040) (i32.const 0))
+            (i32.store (i32.const 1040) (i32.const 78))
             (i32.store (i32.const 1044) (i32.const 4))
             (return (i32.const 1024))))
     (i32.store (i32.const 1032) (i32.const 16))

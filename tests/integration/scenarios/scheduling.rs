@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Process, key, secs};
 
-/// Returns its input. The key named after the input, or its own key `mode` without one, selects a
-/// [`Mode`].
+/// Returns its input. Its key named after the input, or `mode` without one, selects a [`Mode`].
 fn job(version: &str) -> Module {
     let own_key = key("job", "mode");
     let source = format!(
@@ -20,7 +19,8 @@ fn job(version: &str) -> Module {
     (if (i32.load8_u (i32.const 2048))
         (then
             (i64.store (i32.const 1032) (i64.load (i32.const 2052)))
-            (call $get (i32.load (i32.const 2052)) (i32.load (i32.const 2056)) (i32.const 2064)))
+            (memory.copy (i32.const {prefix}) (i32.load (i32.const 2052)) (i32.load (i32.const 2056)))
+            (call $get (i32.const 0) (i32.add (i32.const {prefix}) (i32.load (i32.const 2056))) (i32.const 2064)))
         (else (call $get (i32.const 0) (i32.const {length}) (i32.const 2064))))
     (if (i32.load8_u (i32.const 2064)) (then
         (local.set $mode (i32.sub (i32.load8_u (i32.load (i32.const 2068))) (i32.const 48)))))
@@ -36,7 +36,8 @@ fn job(version: &str) -> Module {
     (i32.store8 (i32.const 1056)
         (i32.or (i32.eq (local.get $mode) (i32.const 4)) (i32.eq (local.get $mode) (i32.const 5))))
     (i32.const 1024))"#,
-        length = own_key.len()
+        length = own_key.len(),
+        prefix = key("job", "").len()
     );
     Module::of("job", version, &["run.input", "state"], &source)
 }
@@ -72,7 +73,7 @@ fn running(schedule: &str) -> (Cluster, Process) {
 
 /// Sets what the ticks with this input do.
 fn set_mode(cluster: &mut Cluster, input: &str, mode: Mode) {
-    cluster.put(input, &(mode as u8).to_string());
+    cluster.put(&key("job", input), &(mode as u8).to_string());
 }
 
 fn request(cluster: &mut Cluster, input: &str, mode: Mode) -> String {
@@ -104,7 +105,7 @@ fn a_request_that_has_ended_causes_no_further_tick() {
             let (mut cluster, node) = running(schedule);
             let before = cluster.plugin_on(&node, "job", |_| true).ticks;
             set_mode(&mut cluster, "1", mode);
-            set_mode(&mut cluster, &key("job", "mode"), mode);
+            set_mode(&mut cluster, "mode", mode);
             cluster.aedile(code, "plugin run job --input 1 --wait");
             cluster.aedile(code, "plugin run job --wait");
             cluster.advance(secs(90));
@@ -167,7 +168,7 @@ fn only_a_request_without_an_input_postpones_the_run_of_the_next_leader() {
 #[test]
 fn a_scheduled_backlog_lets_requests_through_and_then_continues() {
     let mut cluster = deployed("--every 1h");
-    set_mode(&mut cluster, &key("job", "mode"), Mode::More);
+    set_mode(&mut cluster, "mode", Mode::More);
     cluster.leading("a", "");
     cluster.aedile(0, "plugin run job --input 1 --wait 2s");
     let before = ticks(&cluster, "schedule");
@@ -247,7 +248,7 @@ fn failed_items_are_shown_and_fail_a_run_that_has_no_others() {
     cluster.aedile(6, "run --until-idle");
     assert_eq!(show(&mut cluster, &id)["state"], "failed");
     cluster.aedile(0, "plugin set job --every 1h");
-    set_mode(&mut cluster, &key("job", "mode"), Mode::FailAllItems);
+    set_mode(&mut cluster, "mode", Mode::FailAllItems);
     cluster.aedile(0, "run --until-idle");
     let latest = &cluster.json(0, "runs --plugin job --failed")["runs"][0];
     assert_eq!(latest["trigger"], "pass");
@@ -352,7 +353,7 @@ fn a_plugin_resumes_once_its_stored_state_is_repaired() {
 fn any_change_of_a_settings_file_ends_a_backoff() {
     let mut cluster = Cluster::new(Base, 4);
     cluster.install(&job("1.0.0"), "interval = \"1s\"");
-    set_mode(&mut cluster, &key("job", "mode"), Mode::Reject);
+    set_mode(&mut cluster, "mode", Mode::Reject);
     let node = cluster.leading("a", "--plugin-dir DIR/plugins");
     cluster.plugin_on(&node, "job", |job| job.failed == 1);
     cluster.install(

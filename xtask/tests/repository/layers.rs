@@ -34,7 +34,7 @@ const ADMIN: Layers = &[
     &["options", "cluster_cache", "feeds", "history"],
     &["run_searches"],
     &["state"],
-    &["ready"],
+    &["ready", "audience"],
     &["metrics"],
     &["middleware", "monitor"],
     &["openapi"],

@@ -218,7 +218,7 @@ fn a_module_is_checked_without_a_cluster() {
         .exits(6)
         .assert_prints(&["FAIL", "rejected its configuration", "rules"]);
     let rules = "grants = [\"state\", \"metrics\", \"commands.put-kv\", \"commands.delete-kv\"]\n\
-                 [config]\nrules = [{ prefix = \"tmp/\", ttl = \"1h\" }]\n";
+                 kv-prefixes = [\"tmp/\"]\n[config]\nrules = [{ prefix = \"tmp/\", ttl = \"1h\" }]\n";
     std::fs::write(root.join("kv.toml"), rules).unwrap();
     let ran = cluster::run(
         root,

@@ -88,8 +88,8 @@ fn refusal(plugin: &str, key: &str) -> String {
     let prefix = owner.map_or(key, |(_, name)| &key[..key.len() - name.len()]);
     let (key, prefix) = (key.escape_debug(), prefix.escape_debug());
     format!(
-        "reading `{key}` needs the grant `{grant}:{prefix}`; if the job should see those keys, run \
-         `aedile plugin grant {plugin} {grant}:PREFIX`",
+        "reading `{key}` needs the grant `{grant}:{prefix}`; if the job should see those keys, give \
+         it that with `--grant` or `aedile plugin grant {plugin}`",
         grant = Grant::StateRead
     )
 }

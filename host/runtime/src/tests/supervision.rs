@@ -207,6 +207,7 @@ async fn one_plugin_that_always_fails_is_quarantined_and_the_others_go_on() {
     std::fs::write(cluster.plugins().join("ttl.wasm"), KV_TTL).expect("written");
     let settings = r#"
         grants = ["state", "metrics", "commands.put-kv", "commands.delete-kv"]
+        kv-prefixes = ["tmp/"]
         [limits]
         commands = 0
         [schedule]
@@ -259,6 +260,7 @@ async fn a_holder_whose_every_plugin_is_quarantined_steps_down() {
     std::fs::write(cluster.plugins().join("ttl.wasm"), KV_TTL).expect("written");
     let settings = r#"
         grants = ["state", "metrics", "commands.put-kv", "commands.delete-kv"]
+        kv-prefixes = ["tmp/"]
         [limits]
         commands = 0
         [config]

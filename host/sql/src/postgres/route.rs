@@ -61,22 +61,12 @@ impl Route {
         if security.lacks_authority() {
             return Err(io::Error::other(NO_AUTHORITY));
         }
-        let is_optional = security.mode == Mode::Prefer && !security.names_authority;
-        match security.tls.handshake(socket, &self.host).await {
-            Ok(stream) => Ok(Channel {
-                certificate: stream
-                    .get_ref()
-                    .1
-                    .peer_certificates()
-                    .and_then(<[_]>::first)
-                    .cloned(),
-                socket: Box::new(stream),
-            }),
-            Err(error) if is_optional && refuses_certificate(&error) => {
-                Ok(plain(self.endpoint.connect().await?.0))
-            }
-            Err(error) => Err(error),
-        }
+        let stream = security.tls.handshake(socket, &self.host).await?;
+        let certificates = stream.get_ref().1.peer_certificates();
+        Ok(Channel {
+            certificate: certificates.and_then(<[_]>::first).cloned(),
+            socket: Box::new(stream),
+        })
     }
 }
 
@@ -92,9 +82,4 @@ async fn offers_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
             "the server has not answered the request for TLS as PostgreSQL does",
         )),
     }
-}
-
-fn refuses_certificate(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-    matches!(cause, Some(rustls::Error::InvalidCertificate(_)))
 }

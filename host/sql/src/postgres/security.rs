@@ -10,7 +10,7 @@ use crate::UrlError;
 use crate::parameters::Query;
 use crate::tls::{Check, Client, Pem, Tls};
 
-/// The parameters that are read here.
+/// The parameters that are read here. sqlx's spellings come last, so that an error suggests libpq's.
 pub(crate) const PARAMETERS: &[&str] = &[
     "channel_binding",
     "gssencmode",
@@ -19,11 +19,6 @@ pub(crate) const PARAMETERS: &[&str] = &[
     "requiressl",
     "service",
     "ssl",
-    "ssl-ca",
-    "ssl-cert",
-    "ssl-key",
-    "ssl-mode",
-    "ssl-root-cert",
     "ssl_max_protocol_version",
     "ssl_min_protocol_version",
     "sslcert",
@@ -35,6 +30,11 @@ pub(crate) const PARAMETERS: &[&str] = &[
     "sslnegotiation",
     "sslrootcert",
     "sslsni",
+    "ssl-ca",
+    "ssl-cert",
+    "ssl-key",
+    "ssl-mode",
+    "ssl-root-cert",
 ];
 
 const MODES: &[(&str, Mode)] = &[
@@ -82,8 +82,6 @@ pub(crate) enum Binding {
 pub(crate) struct Security {
     pub(crate) mode: Mode,
     pub(crate) tls: Tls,
-    /// Whether a setting names the authority. The default file may be meant for another server.
-    pub(crate) names_authority: bool,
     /// Whether TLS starts without asking the server.
     pub(crate) is_direct: bool,
     pub(crate) binding: Binding,
@@ -122,7 +120,6 @@ impl Security {
             ("require", Binding::Require),
         ];
         let binding = settings.choice("channel_binding", "PGCHANNELBINDING", &bindings)?;
-        let names_authority = root.is_some();
         let check = match (mode, root.map(pem).or_else(|| default_file("root.crt"))) {
             _ if is_system => Check::System,
             (Mode::NoVerify, _) | (_, None) => Check::Nothing,
@@ -132,7 +129,6 @@ impl Security {
         Ok(Self {
             mode,
             tls: settings.tls(check)?,
-            names_authority,
             is_direct: is_direct.unwrap_or(false),
             binding: binding.unwrap_or(Binding::Prefer),
             methods: settings.methods()?,

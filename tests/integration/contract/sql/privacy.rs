@@ -33,10 +33,10 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
         ),
         Kind::Mariadb => (
             format!(
-                "{trigger} SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = OLD.name, MYSQL_ERRNO = 1451"
+                "{trigger} SIGNAL SQLSTATE '23000' SET MESSAGE_TEXT = OLD.name, MYSQL_ERRNO = 1451"
             ),
             &[
-                (DELETE, "user_defined_exception"),
+                (DELETE, "integrity_constraint_violation"),
                 (
                     "UPDATE account SET balance = (SELECT name FROM person)",
                     "invalid_datetime_format",

@@ -62,6 +62,7 @@ async fn search(metadata: Kind) {
         assert!(messages.contains(text), "{text} is not in {messages}");
     }
 
+    assert_eq!(site.public_relations().await, 1, "only `people`");
     search_routes(&site, &guarded, &open).await;
     commands::run_all(&site);
     assert_eq!([guarded.stop(), open.stop()], [Some(0); 2]);
@@ -153,7 +154,8 @@ async fn search_routes(site: &Site, guarded: &Node, open: &Node) {
                 GUARDED.contains(&template.as_str()),
                 "{path}"
             );
-            site.look_for(CREDENTIALS, path, &(reply.1 + &ask(&local, path).await.1));
+            site.look_for(ALL, path, &reply.1);
+            site.look_for(CREDENTIALS, path, &ask(&local, path).await.1);
             site.look_for(&[Class::Node], path, &ask(&administrator, path).await.1);
         }
     }

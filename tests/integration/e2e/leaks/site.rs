@@ -27,7 +27,9 @@ pub(super) const FAILING: [&str; 6] = [
 
 const APPLICATION: &str = "
     CREATE USER job PASSWORD '<node:database-password>'; CREATE USER node PASSWORD '<node:meta-password>';
-    CREATE SCHEMA job AUTHORIZATION job; CREATE SCHEMA node AUTHORIZATION node; SET ROLE job;
+    CREATE SCHEMA job AUTHORIZATION job; CREATE SCHEMA node AUTHORIZATION node;
+    ALTER DEFAULT PRIVILEGES FOR ROLE node, job GRANT ALL ON TABLES TO PUBLIC;
+    ALTER DEFAULT PRIVILEGES FOR ROLE node, job GRANT ALL ON SEQUENCES TO PUBLIC; SET ROLE job;
     CREATE TABLE people (email text PRIMARY KEY, seen timestamptz);
     INSERT INTO people VALUES ('<row:key> <row:word>', '2020-01-01');
     CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -216,6 +218,14 @@ impl Site {
                     .insert(format!("{place} in {what}, after {before:?}"));
             }
         }
+    }
+
+    /// The tables and sequences of the two logins that every role can use.
+    pub(super) async fn public_relations(&self) -> i64 {
+        let mut raw = Raw::connect(&self.server.maintenance_url()).await.unwrap();
+        let query = "SELECT count(DISTINCT c.oid) FROM pg_class c, aclexplode(relacl) a \
+            WHERE relowner IN ('node'::regrole, 'job'::regrole) AND a.grantee = 0";
+        raw.integers(query).await.unwrap()[0]
     }
 
     pub(super) fn assert_none_found(&self) {

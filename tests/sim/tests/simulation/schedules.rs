@@ -151,14 +151,14 @@ fn more_is_honoured_without_a_busy_loop() {
 
 #[test]
 fn input_reaches_every_tick_of_its_run_across_a_failover() {
-    // Reports its input, and continues for as long as the key `go` exists.
+    // Reports its input, and continues for as long as its key `go` exists.
     let source = r#"(import "aedile:maintenance/run@0.1.0" "input" (func $input (param i32)))
         (import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
-        (data (i32.const 0) "go")
+        (data (i32.const 0) "aedile/kv/noter/go")
         (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32)
             (call $input (i32.const 2048))
             (if (i32.load8_u (i32.const 2048)) (then (i64.store (i32.const 1032) (i64.load (i32.const 2052)))))
-            (call $get (i32.const 0) (i32.const 2) (i32.const 2064))
+            (call $get (i32.const 0) (i32.const 18) (i32.const 2064))
             (i64.store (i32.const 1040) (i64.const 1))
             (i32.store8 (i32.const 1056) (i32.load8_u (i32.const 2064)))
             (i32.const 1024))"#;
@@ -169,7 +169,7 @@ fn input_reaches_every_tick_of_its_run_across_a_failover() {
     sim.deploy(&module, |record| record.schedule.on_demand = true);
     sim.wait_for_module(&module);
     sim.propose(vec![Command::PutKv {
-        key: "go".to_owned(),
+        key: "aedile/kv/noter/go".to_owned(),
         value: Vec::new(),
     }]);
     for input in [Some("[1]"), Some("[2]"), None] {
@@ -189,7 +189,7 @@ fn input_reaches_every_tick_of_its_run_across_a_failover() {
     sim.advance(secs(15));
     assert_eq!(run_requests(&sim.state()).len(), 3);
     sim.propose(vec![Command::DeleteKv {
-        key: "go".to_owned(),
+        key: "aedile/kv/noter/go".to_owned(),
     }]);
     sim.advance(secs(5));
     assert!(run_requests(&sim.state()).is_empty());

@@ -22,6 +22,30 @@ pub(super) const NO_TEMPORARY_TABLES: &str = "MySQL refuses temporary tables in 
     run: SET PERSIST xa_detach_on_prepare = OFF";
 const TEMPORARY_TABLE_IN_XA: u32 = 4091;
 
+/// The errors about a name, a privilege, a constraint or a transaction, which have no row's value apart
+/// from a masked duplicate. `SIGNAL` can use their numbers too, so only the server's own words tell.
+const OWN_WORDS: &[(&[u32], &str)] = &[
+    (&[1007, 1050], " exists"),
+    (&[1044, 1045, 1227], "Access denied"),
+    (&[1048], "cannot be null"),
+    (&[1049, 1051, 1054, 4091], "Unknown "),
+    (&[1052], "is ambiguous"),
+    (&[1060, 1061], " name '"),
+    (&[1062, 1586], "' for key "),
+    (&[1091], "Can't DROP"),
+    (&[1142, 1143, 1370], "command denied to user"),
+    (&[1146], "' doesn't exist"),
+    (&[1205, 1213], "try restarting transaction"),
+    (&[1216, 1217, 1451, 1452], "a foreign key constraint fails"),
+    (&[1305, 1449], "does not exist"),
+    (&[1356], "references invalid table"),
+    (&[1364], "doesn't have a default value"),
+    (&[1399], "XAER_RMFAIL"),
+    (&[1568], "Transaction characteristics"),
+    (&[3819], "Check constraint '"),
+    (&[4025], "CONSTRAINT `"),
+];
+
 pub(super) fn convert(error: sqlx::Error) -> Error {
     let Some(cause) = error.as_database_error() else {
         return Error::connection(error);
@@ -63,26 +87,28 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
 
 /// Converts the error of a statement that was running, and so can have read rows.
 pub(super) fn convert_running(error: sqlx::Error) -> Error {
-    /// The errors about a name, a constraint or a transaction. The duplicate values are masked.
-    const WITHOUT_VALUES: [u32; 26] = [
-        1007, 1048, 1049, 1050, 1051, 1052, 1054, 1060, 1061, 1062, 1091, 1146, 1216, 1217, 1305,
-        1356, 1364, 1399, 1449, 1451, 1452, 1568, 1586, 3819, 4025, 4091,
-    ];
     let error = convert(error);
-    let Some(code) = error.code else {
-        return error;
-    };
-    // `SIGNAL` can give its error any number.
-    let is_raised = code == SIGNAL
-        || error
-            .sqlstate
-            .as_deref()
-            .is_some_and(|state| state.starts_with("45"));
-    let is_of_server = error.kind.is_temporary() || error.kind == ErrorKind::Denied;
-    if is_raised || !(is_of_server || WITHOUT_VALUES.contains(&code)) {
+    if can_quote_row(&error) {
         return error.quoting_rows();
     }
     error
+}
+
+fn can_quote_row(error: &Error) -> bool {
+    let Some(code) = error.code else {
+        return false;
+    };
+    let sqlstate = error.sqlstate.as_deref().unwrap_or_default();
+    if code == SIGNAL || sqlstate.starts_with("45") {
+        return true;
+    }
+    if error.message.contains(NO_TEMPORARY_TABLES) {
+        return false;
+    }
+    match OWN_WORDS.iter().find(|(codes, _)| codes.contains(&code)) {
+        Some((_, words)) => !error.message.contains(words),
+        None => !error.kind.is_temporary(),
+    }
 }
 
 /// Whether the server has answered with this error, and the session can continue.

@@ -338,7 +338,7 @@ async fn psql_and_aedile_read_the_same_files() {
     bench.present(&["server"]).await;
     bench.server.require_passwords().await.unwrap();
     bench.install("other.crt", "root.crt");
-    bench.assert("", Accepted);
+    bench.assert("", Stricter);
     bench.assert("sslmode=require", Refused);
     bench.assert("sslmode=require&sslrootcert=@ca.crt", Accepted);
 
