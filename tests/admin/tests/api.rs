@@ -488,7 +488,7 @@ async fn a_failed_run_shows_its_error_and_log() {
         "{summary}"
     );
     let path = format!("/api/v1/runs/{}", run["run"].as_str().unwrap());
-    let log = client.get(&path).await["detail"]["log"].clone();
+    let log = client.with(TOKEN).get(&path).await["detail"]["log"].clone();
     assert_eq!(
         (&log[0]["level"], &log[0]["text"]),
         (&json!("error"), &json!(words))

@@ -1,6 +1,6 @@
 //! Read requests must not load the database or depend on it.
 
-use aedile_tests_admin::Client;
+use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_support::databases::{Cluster, Kind};
 use aedile_tests_support::environment::{BOUND, Environment};
 use aedile_tests_support::wait::{clock, until};
@@ -14,7 +14,7 @@ const DASHBOARDS: usize = 100;
 async fn dashboards(client: &Client) {
     let mut dashboards = tokio::task::JoinSet::new();
     for _ in 0..DASHBOARDS {
-        let client = client.clone();
+        let client = client.with(TOKEN);
         dashboards.spawn(async move {
             let events = client.listen().await;
             for path in [

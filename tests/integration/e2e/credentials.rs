@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use aedile_log::{LogError, LogOptions};
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::catalog;
-use aedile_tests_support::databases::{Cluster, Pooler};
+use aedile_tests_support::databases::{Cluster, Pooler, Raw};
 use aedile_tests_support::environment::{BOUND, Environment, drained};
 use aedile_tests_support::logs::open;
 use aedile_tests_support::wait::until;
@@ -119,14 +119,14 @@ async fn a_login_that_a_pooler_refuses_is_not_an_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_that_the_driver_cannot_send_gets_a_remedy_without_the_password() {
+async fn a_login_can_have_a_comma_and_an_emoji() {
     let mut server = Cluster::start().await.unwrap();
     server.require_passwords().await.unwrap();
-    for login in ["a%2Cb:first", "pico:first%F0%9F%94%91"] {
-        let url = format!("postgres://{login}@127.0.0.1:{}/postgres", server.port());
-        let refused = open(&url, LogOptions::default()).await;
-        let message = refused.unwrap_err().to_string();
-        assert!(message.contains("a user without a comma"), "{message}");
-        assert!(!message.contains('\u{1f511}'), "{message}");
-    }
+    let mut raw = Raw::connect(&server.maintenance_url()).await.unwrap();
+    let creation = "CREATE USER \"a,b\" SUPERUSER PASSWORD 'first\u{1f511}'";
+    raw.run(creation).await.unwrap();
+    let port = server.port();
+    let url = format!("postgres://a%2Cb:first%F0%9F%94%91@127.0.0.1:{port}/postgres");
+    let opened = open(&url, LogOptions::default()).await;
+    assert!(opened.is_ok(), "{opened:?}");
 }

@@ -56,9 +56,17 @@ impl Author {
         ]
     }
 
-    fn node(&self) -> Node {
+    /// Waits for the node to lead, because `--wait` does not wait for a node that has not started.
+    async fn node(&self) -> Node {
         let allow = format!("--http-allow=job={}", self.feed.url());
-        Node::start_with("a", self.dir.path(), &[&allow], &self.variables())
+        let node = Node::start_with("a", self.dir.path(), &[&allow], &self.variables());
+        let leads = async || {
+            let status = binary::run_with(&["status", "--json"], &self.variables());
+            let status: Value = serde_json::from_slice(&status.stdout).ok()?;
+            (status["nodes"][0]["role"] == "holder").then_some(())
+        };
+        until("the leader's heartbeat", BOUND, leads).await;
+        node
     }
 
     /// The JSON output of `aedile plugin …`, if any.
@@ -172,7 +180,7 @@ async fn the_streams_of_a_test_are_trimmed_deleted_and_created_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invented_response_fails_a_canary_only_if_the_live_version_accepts_it() {
     let author = Author::start().await;
-    let _node = author.node();
+    let _node = author.node().await;
     let deploy = "deploy --on-demand --wait 2m";
     let report = author.job(0, deploy, "poll");
     assert_eq!(report["not_exercised"][0]["source"], "http");
@@ -257,7 +265,7 @@ async fn a_trim_in_the_write_ahead_log_and_an_append_during_a_move_are_retried()
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_share_only_their_module() {
     let author = Author::start().await;
-    let _node = author.node();
+    let _node = author.node().await;
     let deploy = "deploy --on-demand --wait 2m";
     author.job(0, deploy, "count");
     assert_eq!(

@@ -93,7 +93,7 @@ pub(crate) const GUESTS: [(&str, Expected); 115] = [
     ("preview1", Refused("WASI preview 1")),
     ("read_bytes", Ends("done", "")),
     ("read_config", Ends("done", "")),
-    ("read_key", Ends("done", "")),
+    ("read_key", Ends("reject", "state.read:big")),
     ("recursion", Ends("trap", "call stack exhausted")),
     ("refuse_config", Refused("no\\nway")),
     ("reject", Ends("reject", "bucket")),

@@ -15,6 +15,7 @@ use crate::cluster::{Cluster, Process, key, secs};
 fn job(version: &str) -> Module {
     let source = r#"(import "aedile:maintenance/run@0.1.0" "input" (func $input (param i32)))
 (import "aedile:maintenance/state@0.1.0" "kv-get" (func $get (param i32 i32 i32)))
+(memory (export "memory") 4)
 (data (i32.const 0) "aedile/kv/job/")
 (func (export "aedile:maintenance/maintenance@0.1.0#tick") (result i32) (local $mode i32)
     (call $input (i32.const 2048))

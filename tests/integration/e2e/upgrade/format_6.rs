@@ -58,7 +58,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_keeps_its_id_jobs_history_and_health() {
     let old = Fixture::with_jobs(6);
-    old.assert_jobs_kept(&JOBS);
+    old.assert_jobs_kept(&JOBS).await;
     old.assert_outputs_kept(&["runs", "lease history", "backup list"]);
     old.assert_health_kept(&JOBS);
     assert_eq!(old.json("backup verify")["verified"], true);
@@ -123,7 +123,7 @@ async fn a_restore_keeps_the_jobs_and_their_transaction_keys(kind: Kind) {
     for field in ["standalone", "base", "generation", "losses"] {
         assert_superset(&restored[field], &preview[field]);
     }
-    old.assert_jobs_kept(&JOBS);
+    old.assert_jobs_kept(&JOBS).await;
 
     old.json("store confirm");
     old.json("plugin enable sql.charge");

@@ -55,11 +55,11 @@ impl Fixture {
     }
 }
 
-#[test]
-fn a_cluster_keeps_its_jobs_history_and_backups() {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_keeps_its_jobs_history_and_backups() {
     let old = Fixture::with_jobs(7);
-    old.assert_jobs_kept(&SHOP);
-    old.assert_jobs_kept(&OTHERS);
+    old.assert_jobs_kept(&SHOP).await;
+    old.assert_jobs_kept(&OTHERS).await;
     old.assert_outputs_kept(&["runs", "lease history", "backup list"]);
     assert_eq!(old.json("backup verify")["verified"], true);
 }
@@ -76,8 +76,8 @@ async fn a_restore_keeps_the_jobs_and_their_groups(kind: Kind) {
     for field in ["standalone", "base", "generation", "losses"] {
         assert_superset(&restored[field], &preview[field]);
     }
-    old.assert_jobs_kept(&SHOP);
-    old.assert_jobs_kept(&OTHERS);
+    old.assert_jobs_kept(&SHOP).await;
+    old.assert_jobs_kept(&OTHERS).await;
     assert_eq!(old.exported_group("shop"), json!(SHOP));
 }
 
@@ -96,8 +96,8 @@ async fn applying_the_same_files_writes_nothing() {
     assert_eq!(log.last().await.unwrap(), last);
 }
 
-#[test]
-fn a_prune_removes_only_what_has_left_its_group() {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prune_removes_only_what_has_left_its_group() {
     let old = Fixture::with_jobs(7);
     let (gone, kept) = SHOP.split_first().unwrap();
     let file = old.path("jobs.toml");
@@ -112,7 +112,7 @@ fn a_prune_removes_only_what_has_left_its_group() {
     );
     assert_eq!(old.exported_group("shop"), json!(kept));
     assert_eq!(old.exported_group("ops"), json!(["pagerduty.ops"]));
-    old.assert_jobs_kept(&OTHERS);
+    old.assert_jobs_kept(&OTHERS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

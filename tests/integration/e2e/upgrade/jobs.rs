@@ -2,12 +2,14 @@
 
 use std::fs;
 
+use aedile_engine::credentials::mask_report;
+use aedile_runtime::control;
 use aedile_tests_support::binary::{Node, json_with};
 use aedile_tests_support::databases::Raw;
 use aedile_tests_support::inspect;
 use serde_json::Value;
 
-use super::Fixture;
+use super::{Fixture, assert_superset};
 
 pub(super) const STORE: &str = "aedile-data/store";
 
@@ -54,10 +56,20 @@ impl Fixture {
         self.app().await.texts(query).await.unwrap()
     }
 
-    pub(super) fn assert_jobs_kept(&self, jobs: &[&str]) {
+    /// The history masks credentials, so the stored configurations are compared too.
+    pub(super) async fn assert_jobs_kept(&self, jobs: &[&str]) {
+        let state = self.state().await;
         for job in jobs {
-            let history = format!("plugin history {job}");
-            self.assert_outputs_kept(&[&history, &format!("plugin keys list {job}")]);
+            let command = format!("plugin history {job}");
+            let mut history = self.recorded(&command);
+            let stored = control::history(&state, job).into_iter().rev();
+            let stored = stored.map(|revision| Value::from(revision.unwrap().record.config));
+            let recorded = history["revisions"].as_array().unwrap().iter();
+            let recorded = recorded.map(|revision| revision["config"].clone());
+            assert_eq!(Vec::from_iter(stored), Vec::from_iter(recorded), "{job}");
+            mask_report(&mut history);
+            assert_superset(&self.json(&command), &history);
+            self.assert_outputs_kept(&[&format!("plugin keys list {job}")]);
         }
     }
 
