@@ -224,3 +224,12 @@ fn endless_update(kind: Kind) -> String {
     };
     format!("{ADD} AND {wait}")
 }
+
+/// Earlier releases have known vulnerabilities.
+#[tokio::test]
+async fn the_bundled_sqlite_is_at_least_3_54() {
+    let mut app = App::new(Kind::Sqlite).await;
+    let version = app.raw.texts("SELECT sqlite_version()").await.unwrap();
+    let numbers: Vec<u32> = version[0].split('.').flat_map(str::parse).collect();
+    assert!(numbers >= vec![3, 54], "{version:?}");
+}

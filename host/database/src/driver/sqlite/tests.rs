@@ -60,9 +60,3 @@ fn the_authorizer_the_size_limit_and_cancellation_apply() {
         );
     }
 }
-
-/// Earlier releases have known vulnerabilities.
-#[test]
-fn the_bundled_library_is_at_least_3_54() {
-    assert!(rusqlite::version_number() >= 3_054_000);
-}
