@@ -294,6 +294,10 @@ pub(crate) async fn other_users(
     key_table: &str,
     clock: &SharedClock,
 ) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::is_active() {
+        return Ok(Vec::new());
+    }
     let Some(mut role) = Privileges::of_jobs(url, clock).await? else {
         return Ok(Vec::new());
     };
