@@ -80,6 +80,12 @@ pub enum LogError {
         /// The columns that it should have.
         expected: String,
     },
+    /// The database is that of a PicoMQ whose catalog Aedile cannot read.
+    #[error(
+        "this database has the table pico_meta of PicoMQ 0.2.0 or later, which Aedile cannot \
+         maintain; see docs/reference/compatibility.md"
+    )]
+    UnsupportedPicomq,
     /// A required table is missing, and this operation does not create tables.
     #[error(
         "table {table} is missing: this is not a metadata database, or no node has started on \
@@ -267,6 +273,7 @@ impl LogError {
             Self::ReadOnly { .. } => LogErrorKind::ReadOnly,
             Self::NotADatabase { .. }
             | Self::ForeignTable { .. }
+            | Self::UnsupportedPicomq
             | Self::MissingTable { .. }
             | Self::Row { .. }
             | Self::Snapshot { .. }

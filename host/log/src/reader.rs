@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use aedile_clock::{SharedClock, UnixMillis};
+use aedile_state::internal::Mode;
 use tokio::sync::Mutex;
 
 use crate::applier::Applier;
@@ -155,6 +156,9 @@ impl Reader {
         }
         for table in self.tables().await? {
             if table.of_log && !table.present {
+                if self.has_pico_meta().await? {
+                    return Err(LogError::UnsupportedPicomq);
+                }
                 return Err(LogError::MissingTable {
                     table: table.name.to_owned(),
                 });
@@ -174,6 +178,22 @@ impl Reader {
         let tables = self.read(inspect).await?;
         self.remember(&tables);
         Ok(tables)
+    }
+
+    /// Checks that the log is not that of a PicoMQ which has moved its catalog to other tables.
+    ///
+    /// # Errors
+    /// [`LogError::UnsupportedPicomq`] if those tables exist, unless the log is a standalone cluster's.
+    pub async fn check_picomq(&self) -> Result<(), LogError> {
+        if self.has_pico_meta().await? && Mode::of(&self.view().await?.state).has_streams() {
+            return Err(LogError::UnsupportedPicomq);
+        }
+        Ok(())
+    }
+
+    async fn has_pico_meta(&self) -> Result<bool, LogError> {
+        let columns = self.read(|store| async move { store.columns(&schema::PICO_META).await });
+        Ok(columns.await?.is_some())
     }
 
     fn remember(&self, tables: &[TableState]) {

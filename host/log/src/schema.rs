@@ -200,6 +200,14 @@ pub(crate) const AEDILE_DIALECT: Table = Table {
     index: None,
 };
 
+/// The first table of PicoMQ 0.2.0, which has no log. Aedile only looks whether it exists.
+pub(crate) const PICO_META: Table = Table {
+    name: "pico_meta",
+    columns: &[],
+    seed: None,
+    index: None,
+};
+
 /// PicoMQ's tables: what a log consists of.
 pub(crate) const LOG_TABLES: [&Table; 3] = [&META_LOG, &META_SNAPSHOT, &META_LEASE];
 

@@ -11,6 +11,8 @@ use aedile_tests_support::inspect;
 use aedile_tests_support::port::closed_port;
 use aedile_tests_support::s3::{self, S3Server};
 
+const PICO_META: &str = "CREATE TABLE pico_meta (id INTEGER PRIMARY KEY, version BIGINT NOT NULL)";
+
 /// Runs a command, and checks its exit code and that its output has each part.
 fn refused(code: i32, args: &[&str], parts: &[&str]) {
     refused_with(code, args, &[], parts);
@@ -200,6 +202,45 @@ async fn a_foreign_table_is_named_with_its_columns() {
         );
         let mut raw = database.raw().await.unwrap();
         assert_eq!(raw.tables().await.unwrap(), ["meta_log"], "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_database_of_a_picomq_without_a_log_is_refused() {
+    let fixture = Fixture::new();
+    let storage = fixture.captured.storage();
+    for kind in [Kind::Sqlite, Kind::Postgres] {
+        let database = Database::create(kind).await.unwrap();
+        let mut raw = database.raw().await.unwrap();
+        raw.run(PICO_META).await.unwrap();
+        let at = ["--meta-url", &database.url(), "--storage", &storage];
+        fixture.refuses(4, &at, &["pico_meta"]);
+        let standalone = [&["run", "--until-idle", "--standalone"], &at[..]].concat();
+        refused(4, &standalone, &["pico_meta"]);
+        assert_eq!(raw.tables().await.unwrap(), ["pico_meta"], "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_standalone_log_runs_beside_such_a_picomq() {
+    for (mode, code) in [(&["--standalone"][..], 0), (&[], 4)] {
+        let directory = tempfile::tempdir().unwrap();
+        let storage = format!("file://{}", directory.path().display());
+        let database = Database::create(Kind::Postgres).await.unwrap();
+        let url = database.url();
+        let pass = [
+            "run",
+            "--until-idle",
+            "--meta-url",
+            &url,
+            "--storage",
+            &storage,
+        ];
+        let first = binary::run_with(&[&pass, mode].concat(), &[]);
+        assert_eq!(first.status.code(), Some(0), "{first:?}");
+        database.raw().await.unwrap().run(PICO_META).await.unwrap();
+        let second = binary::run_with(&pass, &[]);
+        assert_eq!(second.status.code(), Some(code), "{second:?}");
     }
 }
 

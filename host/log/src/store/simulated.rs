@@ -420,7 +420,7 @@ impl SqlBackend for Simulated {
     async fn columns(&self, table: &Table) -> Result<Option<Vec<(String, String)>>, LogError> {
         let columns = table.columns.iter();
         let columns = columns.map(|column| (column.0.to_owned(), column.1.to_owned()));
-        Ok(Some(columns.collect()))
+        Ok(Some(Vec::from_iter(columns)).filter(|found| !found.is_empty()))
     }
 
     async fn create(&self, _: &Table) -> Result<(), LogError> {

@@ -68,6 +68,12 @@ pub(super) async fn check(
         reader.close().await;
         return Database::Unreadable;
     }
+    // Any other failure to read is reported below.
+    if let Err(error @ LogError::UnsupportedPicomq) = Box::pin(reader.check_picomq()).await {
+        findings.error(TOPIC, &error);
+        reader.close().await;
+        return Database::Unreadable;
+    }
     if url.path().is_none() && node.runtime.contends {
         latency::check(node.ttl, &reader, clock, findings).await;
     }

@@ -249,7 +249,10 @@ impl Node {
             // The database will be created.
             return Ok(());
         }
-        with_reader(self.reader(), Reader::tables).await?;
-        Ok(())
+        let check = async |reader: &Reader| {
+            reader.tables().await?;
+            reader.check_picomq().await
+        };
+        Ok(with_reader(self.reader(), check).await?)
     }
 }
