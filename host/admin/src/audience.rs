@@ -1,26 +1,20 @@
 //! Keeps credentials and the values of rows from a client without the admin token.
 
-use std::convert::Infallible;
-use std::sync::Arc;
-
-use aedile_engine::credentials::{mask_report, masked_text};
+use aedile_engine::credentials::{MASK, mask_report, masked_text};
+use aedile_engine::internal::rewrite_strings;
 use aedile_ops::runs::RequestedRun;
-use aedile_runtime::internal::without_quotations;
+use aedile_runtime::internal::{has_quotation, without_quotations};
 use axum::body::{Body, to_bytes};
-use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::options::AdminOptions;
 use crate::response::Json;
-use crate::state::AppState;
 
-/// Who has sent a request.
+/// Who has sent a request. The middleware adds it to the request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {
     Administrator,
@@ -30,24 +24,18 @@ pub(crate) enum Audience {
     Stranger,
 }
 
-impl FromRequestParts<Arc<AppState>> for Audience {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(
-        parts: &mut Parts,
-        app: &Arc<AppState>,
-    ) -> Result<Self, Infallible> {
-        Ok(Self::of(&app.options, &parts.headers))
-    }
-}
-
 impl Audience {
     pub(crate) fn of(options: &AdminOptions, headers: &HeaderMap) -> Self {
-        match token_is_valid(options, headers) {
-            Some(true) => Self::Administrator,
-            _ if options.token.is_none() => Self::Local,
-            _ => Self::Stranger,
+        match (&options.token, bearer_token(headers)) {
+            (None, _) => Self::Local,
+            (Some(token), Some(given)) if token.is(given) => Self::Administrator,
+            (Some(_), _) => Self::Stranger,
         }
+    }
+
+    /// The reasons why a node is not ready reveal deployment details, so beyond loopback they need the token.
+    pub(crate) fn may_see_reasons(self, options: &AdminOptions) -> bool {
+        self == Self::Administrator || !options.is_public()
     }
 
     /// A reason can quote a row, which a stranger may not see any more than the log that has it.
@@ -58,10 +46,10 @@ impl Audience {
         let (parts, body) = response.into_parts();
         let kind = parts.headers.get(header::CONTENT_TYPE);
         let body = match kind.map(HeaderValue::as_bytes) {
-            Some(b"application/json") => {
-                let document = to_bytes(body, usize::MAX).await.unwrap_or_default();
-                without_row_values(document).into()
-            }
+            Some(b"application/json") => match to_bytes(body, usize::MAX).await {
+                Ok(document) => without_row_values(document).into(),
+                Err(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+            },
             Some(b"text/event-stream") => {
                 Body::from_stream(body.into_data_stream().map_ok(without_row_values))
             }
@@ -83,27 +71,24 @@ impl Audience {
     pub(crate) fn mask_input(self, request: &mut RequestedRun) {
         match (self, &mut request.input) {
             (Self::Local, Some(input)) => *input = masked_text(input),
-            (Self::Stranger, Some(input)) => "***".clone_into(input),
+            (Self::Stranger, Some(input)) => MASK.clone_into(input),
             _ => {}
         }
     }
 }
 
-/// Whether the request's token is valid; `None` if none was sent or configured.
-pub(crate) fn token_is_valid(options: &AdminOptions, headers: &HeaderMap) -> Option<bool> {
-    let given = headers.get(header::AUTHORIZATION)?;
-    let token = options.token.as_ref()?;
-    let right = given.to_str().ok().and_then(|given| {
-        let (scheme, given) = given.split_once(' ')?;
-        Some(scheme.eq_ignore_ascii_case("bearer") && token.is(given.trim()))
-    });
-    Some(right.unwrap_or(false))
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let authorization = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    match authorization.split_once(' ')? {
+        (scheme, token) if scheme.eq_ignore_ascii_case("bearer") => Some(token.trim()),
+        _ => None,
+    }
 }
 
 /// Filters a JSON document, or whole events. Each document is on one line.
 fn without_row_values(bytes: Bytes) -> Bytes {
     let text = String::from_utf8_lossy(&bytes);
-    if without_quotations(&text) == text {
+    if !has_quotation(&text) {
         return bytes;
     }
     let lines: Vec<_> = text.split('\n').map(filter_line).collect();
@@ -115,17 +100,8 @@ fn filter_line(line: &str) -> String {
     let Ok(mut document) = serde_json::from_str(document) else {
         return label.to_owned();
     };
-    unquote(&mut document);
+    rewrite_strings(&mut document, without_quotations);
     format!("{label}{document}")
-}
-
-fn unquote(value: &mut Value) {
-    match value {
-        Value::String(text) => *text = without_quotations(text),
-        Value::Array(items) => items.iter_mut().for_each(unquote),
-        Value::Object(fields) => fields.values_mut().for_each(unquote),
-        _ => {}
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use crate::audience::{Audience, token_is_valid};
+use crate::audience::Audience;
 use crate::metrics;
 use crate::options::AdminOptions;
 use crate::program;
@@ -27,15 +27,15 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// Admits or rejects a request, limits its duration and adds security headers.
 pub(crate) async fn handle(
     State(app): State<Arc<AppState>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let audience = Audience::of(&app.options, request.headers());
-    let mut response = match admit(&app, &request) {
+    request.extensions_mut().insert(audience);
+    let mut response = match admit(&app, &request, audience) {
         Ok(()) => {
-            audience
-                .filter(run_limited(&app, request, next).await)
-                .await
+            let response = run_limited(&app, request, next).await;
+            audience.filter(response).await
         }
         Err(refused) => refuse(refused),
     };
@@ -109,12 +109,12 @@ pub(crate) fn refuse((reason, problem): Refused) -> Response {
     problem.into_response()
 }
 
-fn admit(app: &AppState, request: &Request) -> Result<(), Refused> {
+fn admit(app: &AppState, request: &Request, audience: Audience) -> Result<(), Refused> {
     let headers = request.headers();
     // Separate limiters keep unauthenticated traffic from starving authenticated clients.
-    let rate = match token_is_valid(&app.options, headers) {
-        Some(true) => &app.trusted,
-        _ => &app.others,
+    let rate = match audience {
+        Audience::Administrator => &app.trusted,
+        Audience::Local | Audience::Stranger => &app.others,
     };
     if !is_unlimited(request.uri().path()) && !rate.admits() {
         return Err(("rate", Problem::rate_limited()));
@@ -131,15 +131,7 @@ fn admit(app: &AppState, request: &Request) -> Result<(), Refused> {
     if length.is_some_and(|length| length > max_bytes as u64) {
         return Err(("size", Problem::too_large()));
     }
-    let changes = !matches!(*request.method(), Method::GET | Method::HEAD);
-    let open = is_open(request.uri().path());
-    if changes || headers.contains_key(header::AUTHORIZATION) {
-        return check_token(app, headers, changes);
-    }
-    if (app.options.is_public() && !open) || shows_configuration_or_log(request.uri().path()) {
-        return check_token(app, headers, changes);
-    }
-    Ok(())
+    check_token(&app.options, request, audience)
 }
 
 /// Whether `path` is exempt from rate and concurrency limits. A failed liveness probe
@@ -190,12 +182,6 @@ fn shows_configuration_or_log(path: &str) -> bool {
         segments[..],
         ["plugins"] | ["plugins", _] | ["plugins", _, "history"] | ["runs", _]
     )
-}
-
-/// Whether the client may see readiness failure reasons. They reveal deployment details, so
-/// a non-loopback listener requires the token.
-pub(crate) fn may_see_reasons(options: &AdminOptions, headers: &HeaderMap) -> bool {
-    !options.is_public() || token_is_valid(options, headers) == Some(true)
 }
 
 /// Rejects requests that a third-party page makes through a browser.
@@ -264,23 +250,29 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
     Err(("origin", Problem::new(403, "origin", text)))
 }
 
-fn check_token(app: &AppState, headers: &HeaderMap, changes: bool) -> Result<(), Refused> {
-    if app.options.token.is_none() {
-        if !changes {
-            return Ok(());
+fn check_token(
+    options: &AdminOptions,
+    request: &Request,
+    audience: Audience,
+) -> Result<(), Refused> {
+    let changes = !matches!(*request.method(), Method::GET | Method::HEAD);
+    let path = request.uri().path();
+    let needs_token =
+        changes || shows_configuration_or_log(path) || (options.is_public() && !is_open(path));
+    match audience {
+        Audience::Local if changes => {
+            let text = "the API is read-only because this node has no admin token: set \
+                        --admin-token-file or AEDILE_ADMIN_TOKEN, or use the command line";
+            Err(("no-token", Problem::new(403, "no-token", text.to_owned())))
         }
-        let text = "the API is read-only because this node has no admin token: set \
-                    --admin-token-file or AEDILE_ADMIN_TOKEN, or use the command line"
-            .to_owned();
-        return Err(("no-token", Problem::new(403, "no-token", text)));
-    }
-    match token_is_valid(&app.options, headers) {
-        Some(true) => Ok(()),
-        Some(false) => Err(("token", Problem::unauthorised("invalid token"))),
-        None => Err((
+        Audience::Stranger if request.headers().contains_key(header::AUTHORIZATION) => {
+            Err(("token", Problem::unauthorised("invalid token")))
+        }
+        Audience::Stranger if needs_token => Err((
             "no-token",
             Problem::unauthorised("a token is required: send `Authorization: Bearer TOKEN`"),
         )),
+        _ => Ok(()),
     }
 }
 

@@ -10,6 +10,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
+use crate::audience::Audience;
 use crate::options::AdminOptions;
 use crate::ready::{ALIVE, Check, Ready};
 use crate::response::{Json, Problem};
@@ -38,7 +39,7 @@ impl StartupState {
     /// Returns the dependency, with its error if the client is authorized to see it.
     fn reason(&self, headers: &HeaderMap) -> (Part, Option<String>) {
         let reason = self.reason.lock().unwrap_or_else(PoisonError::into_inner);
-        let may = middleware::may_see_reasons(&self.options, headers);
+        let may = Audience::of(&self.options, headers).may_see_reasons(&self.options);
         (reason.0, may.then(|| reason.1.clone()))
     }
 }

@@ -9,13 +9,10 @@ use std::borrow::Cow;
 use std::io;
 use std::sync::{PoisonError, RwLock};
 
-use aedile_engine::credentials::is_credential_name;
+use aedile_engine::credentials::{MASK, is_credential_name};
 
 use crate::output::style::Style;
 use crate::output::{diagnostic, escape, stderr};
-
-/// The replacement for a secret.
-pub(crate) const MASK: &str = "***";
 
 static SECRETS: RwLock<Vec<String>> = RwLock::new(Vec::new());
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_sql::DatabaseUrl;
-use aedile_sql::internal::{Grantee, TableAccess, login_warning};
+use aedile_sql::internal::{Exposure, login_warning};
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -65,7 +65,7 @@ pub struct Report {
     /// Why the login may stop working.
     pub login_warning: Option<&'static str>,
     /// The other roles that can use the table of keys, or why they are unknown.
-    pub key_users: Result<Vec<(Grantee, TableAccess)>, String>,
+    pub key_users: Result<Exposure, Error>,
 }
 
 impl Database {
@@ -118,22 +118,18 @@ impl Database {
                 Dialect::Mysql => login_warning(&self.url().await?, clock).await,
                 Dialect::Postgres | Dialect::Sqlite => None,
             };
+            let key_users = keys::other_users(&mut *connection).await;
             let server = connection.server();
-            let (version, replaced_limits) =
-                (server.version.clone(), server.replaced_limits.clone());
-            let key_table = server.key_table.clone();
-            // The login may be limited to one connection.
-            connection.close().await;
-            let url = self.url().await?;
-            let key_users = keys::other_users(&url, &key_table, clock).await;
-            Ok(Report {
-                dialect: Dialect::of(&url),
-                version,
+            let report = Report {
+                dialect: server.dialect,
+                version: server.version.clone(),
                 keys,
-                replaced_limits,
+                replaced_limits: server.replaced_limits.clone(),
                 login_warning,
-                key_users: key_users.map_err(|error| error.to_string()),
-            })
+                key_users,
+            };
+            connection.close().await;
+            Ok(report)
         };
         let checked = clock.timeout(CONNECT_TIMEOUT, check).await;
         checked.map_err(Error::connection)?

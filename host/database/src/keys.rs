@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_clock::SharedClock;
-use aedile_sql::internal::{Grantee, TableAccess, Writers, create_protected, other_roles};
-use aedile_sql::{DatabaseUrl, Privileges};
+use aedile_sql::internal::{Exposure, Writers, create_protected, other_roles};
 
 use crate::driver::{Begin, Connection, KEY_TABLE, Server};
 use crate::rules::Kind;
@@ -289,25 +287,13 @@ pub(crate) async fn check_access(connection: &mut dyn Connection) -> Result<Opti
 }
 
 /// The roles that can use the table, apart from this login and the administrators.
-pub(crate) async fn other_users(
-    url: &DatabaseUrl,
-    key_table: &str,
-    clock: &SharedClock,
-) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
-    #[cfg(feature = "simulation")]
-    if crate::simulation::is_active() {
-        return Ok(Vec::new());
-    }
-    let Some(mut role) = Privileges::of_jobs(url, clock).await? else {
-        return Ok(Vec::new());
+pub(crate) async fn other_users(mut connection: &mut dyn Connection) -> Result<Exposure, Error> {
+    let server = connection.server();
+    let table = match server.dialect {
+        Dialect::Postgres => server.key_table.clone(),
+        Dialect::Mysql | Dialect::Sqlite => KEY_TABLE.to_owned(),
     };
-    let table = match Dialect::of(url) {
-        Dialect::Postgres => key_table,
-        Dialect::Mysql | Dialect::Sqlite => KEY_TABLE,
-    };
-    let found = other_roles(&mut role, table).await;
-    role.close().await?;
-    found
+    other_roles(&mut connection, &table).await
 }
 
 async fn check_creation(connection: &mut dyn Connection) -> Result<(), Error> {

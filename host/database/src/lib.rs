@@ -44,7 +44,7 @@ pub use identity::{Address, is_same_database};
 pub use limits::ReplacedLimit;
 pub use metadata::Metadata;
 pub use options::{Dialect, Options, PoolMode, Trust};
-pub use quotation::without_quotations;
+pub use quotation::{has_quotation, without_quotations};
 pub use session::Session;
 pub use spares::Keeper;
 pub use turn::Turn;

@@ -2,6 +2,8 @@
 //!
 //! The marks are in the text, because a plugin can store an error and report it in any later tick.
 
+use std::collections::HashSet;
+
 use crate::Error;
 
 const OPEN: char = '‹';
@@ -40,8 +42,17 @@ const NAMES: &[(&str, &str)] = &[
     ("23503", "foreign_key_violation"),
     ("23505", "unique_violation"),
     ("23514", "check_violation"),
+    ("3D000", "invalid_catalog_name"),
+    ("3F000", "invalid_schema_name"),
     ("42501", "insufficient_privilege"),
     ("42601", "syntax_error"),
+    ("42703", "undefined_column"),
+    ("42704", "undefined_object"),
+    ("42883", "undefined_function"),
+    ("42P01", "undefined_table"),
+    ("42S02", "undefined_table"),
+    ("42S22", "undefined_column"),
+    ("58P01", "undefined_file"),
     ("P0001", "raise_exception"),
     ("P0002", "no_data_found"),
     ("P0003", "too_many_rows"),
@@ -84,6 +95,23 @@ impl Error {
         let message = format!("{name} {OPEN}{text}{rest}{CLOSE}");
         Self { message, ..self }
     }
+}
+
+/// Whether each word of a name is in a statement. If not, the name may come from a row.
+pub(crate) fn is_named_in(name: &str, statement: &str) -> bool {
+    let statement = statement.to_lowercase();
+    let known: HashSet<&str> = words(&statement).collect();
+    words(&name.to_lowercase()).all(|word| known.contains(word))
+}
+
+pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_')
+        .filter(|word| !word.is_empty())
+}
+
+/// Whether [`without_quotations`] would leave out a part of this text.
+pub fn has_quotation(text: &str) -> bool {
+    text.contains([OPEN, CLOSE])
 }
 
 /// A text without the messages that can quote a row, even if it has been shortened within one.

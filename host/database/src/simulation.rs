@@ -53,11 +53,6 @@ pub fn route(connector: Option<Connector>) {
     CONNECTOR.set(connector);
 }
 
-/// Whether a simulation answers this thread's connections.
-pub(crate) fn is_active() -> bool {
-    CONNECTOR.with_borrow(Option::is_some)
-}
-
 pub(crate) fn connect(clock: &SharedClock) -> Option<Box<dyn Connection>> {
     let connector = CONNECTOR.with_borrow(Clone::clone)?;
     Some(Box::new(Simulated {

@@ -12,7 +12,8 @@ use std::ops::Range;
 
 use serde_json::{Map, Value};
 
-const MASK: &str = "***";
+/// What is shown in place of a secret.
+pub const MASK: &str = "***";
 
 /// The headers that describe a request, and never authorise it.
 const PLAIN_HEADERS: [&str; 3] = ["accept", "content-type", "user-agent"];
@@ -24,37 +25,48 @@ pub fn mask(path: &str, value: &mut Value) {
 
 /// A text, such as a run's input, with its credentials masked.
 pub fn masked_text(text: &str) -> String {
-    let Ok(document @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) else {
+    let Ok(mut document @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) else {
         return masked(Place::Other, text);
     };
-    let mut shown = document.clone();
-    mask_in(Place::Other, &mut shown);
-    if shown == document {
-        return text.to_owned();
+    if mask_in(Place::Other, &mut document) {
+        return document.to_string();
     }
-    shown.to_string()
+    text.to_owned()
 }
 
 /// Masks each `config`, each difference between two configurations and each run's `input` in a report.
-pub fn mask_report(report: &mut Value) {
+/// Returns whether that has changed it.
+pub fn mask_report(report: &mut Value) -> bool {
+    let mut has_changed = false;
     match report {
-        Value::Array(items) => items.iter_mut().for_each(mask_report),
+        Value::Array(items) => {
+            for item in items {
+                has_changed |= mask_report(item);
+            }
+        }
         Value::Object(fields) => {
-            let key = fields.get("key").and_then(Value::as_str);
-            let changed = key
-                .and_then(|key| key.strip_prefix("config."))
-                .map(Place::of_path);
+            let difference = place_of_difference(fields);
             for (name, value) in fields {
-                match (name.as_str(), changed, value) {
+                has_changed |= match (name.as_str(), difference, value) {
                     ("config", _, value) => mask_in(Place::Other, value),
                     ("before" | "after", Some(place), value) => mask_in(place, value),
-                    ("input", _, Value::String(text)) => *text = masked_text(text),
+                    ("input", _, Value::String(text)) => {
+                        let shown = masked_text(text);
+                        replace(text, shown)
+                    }
                     (.., value) => mask_report(value),
-                }
+                };
             }
         }
         _ => {}
     }
+    has_changed
+}
+
+/// The place in a configuration, if these are the fields of a difference between two.
+fn place_of_difference(fields: &Map<String, Value>) -> Option<Place> {
+    let path = fields.get("key")?.as_str()?.strip_prefix("config.")?;
+    Some(Place::of_path(path))
 }
 
 /// The parts of a value's credentials that are unlikely to occur in any other text.
@@ -66,13 +78,21 @@ pub fn tokens(value: &Value) -> BTreeSet<&str> {
 
 /// The top-level keys of a configuration that hold a token, or a header that is named like a credential.
 pub fn keys_with_tokens(config: &Map<String, Value>) -> impl Iterator<Item = &str> {
-    config.iter().filter_map(|(key, value)| {
-        let (place, mut found) = (Place::Other.inside(key), BTreeSet::new());
-        collect(place, value, &mut found);
-        let mut names = value.as_object().into_iter().flat_map(Map::keys);
-        let has_header = place == Place::Headers && names.any(|name| is_credential_name(name));
-        (has_header || !found.is_empty()).then_some(key.as_str())
-    })
+    let entries = config.iter().map(|(key, value)| (key.as_str(), value));
+    entries
+        .filter(|(key, value)| holds_token(Place::Other.inside(key), value))
+        .map(|(key, _)| key)
+}
+
+fn holds_token(place: Place, value: &Value) -> bool {
+    if let (Place::Headers, Value::Object(headers)) = (place, value)
+        && headers.keys().any(|name| is_credential_name(name))
+    {
+        return true;
+    }
+    let mut found = BTreeSet::new();
+    collect(place, value, &mut found);
+    !found.is_empty()
 }
 
 /// The top-level key in which a new configuration repeats a credential of the old one as it is shown.
@@ -80,11 +100,22 @@ pub fn key_with_copied_mask<'a>(
     old: &Map<String, Value>,
     new: &'a Map<String, Value>,
 ) -> Option<&'a str> {
-    let found = new.iter().find(|(key, new)| {
-        old.get(*key)
-            .is_some_and(|old| is_copied_mask(Place::Other.inside(key), old, new))
-    });
-    found.map(|(key, _)| key.as_str())
+    field_with_copied_mask(Place::Other, old, new)
+}
+
+fn field_with_copied_mask<'a>(
+    place: Place,
+    old: &Map<String, Value>,
+    new: &'a Map<String, Value>,
+) -> Option<&'a str> {
+    for (key, new) in new {
+        if let Some(old) = old.get(key)
+            && is_copied_mask(place.inside(key), old, new)
+        {
+            return Some(key);
+        }
+    }
+    None
 }
 
 fn is_copied_mask(place: Place, old: &Value, new: &Value) -> bool {
@@ -94,20 +125,20 @@ fn is_copied_mask(place: Place, old: &Value, new: &Value) -> bool {
             let mut pairs = old.iter().zip(new);
             pairs.any(|(old, new)| is_copied_mask(place, old, new))
         }
-        (Value::Object(old), Value::Object(new)) => new.iter().any(|(key, new)| {
-            old.get(key)
-                .is_some_and(|old| is_copied_mask(place.inside(key), old, new))
-        }),
+        (Value::Object(old), Value::Object(new)) => {
+            field_with_copied_mask(place, old, new).is_some()
+        }
         _ => false,
     }
 }
 
 /// Replaces the [`tokens`] of a configuration in a message about it.
 pub fn conceal(message: &str, config: &Value) -> String {
-    let tokens = tokens(config).into_iter();
-    tokens.fold(message.to_owned(), |message, token| {
-        message.replace(token, MASK)
-    })
+    let mut message = message.to_owned();
+    for token in tokens(config) {
+        message = message.replace(token, MASK);
+    }
+    message
 }
 
 /// Whether a key, a header or a parameter of this name holds a credential.
@@ -163,23 +194,39 @@ impl Place {
     fn find(self, text: &str) -> Vec<Range<usize>> {
         match self {
             Self::Other => text::credentials(text),
-            _ => Vec::from_iter((!text.is_empty()).then_some(0..text.len())),
+            _ if text.is_empty() => Vec::new(),
+            _ => Vec::from_iter(Some(0..text.len())),
         }
     }
 }
 
-fn mask_in(place: Place, value: &mut Value) {
+/// Returns whether it has changed the value.
+fn mask_in(place: Place, value: &mut Value) -> bool {
+    let mut has_changed = false;
     match value {
-        Value::String(text) => *text = masked(place, text),
-        Value::Number(_) if place == Place::Header => *value = MASK.into(),
-        Value::Array(items) => items.iter_mut().for_each(|item| mask_in(place, item)),
+        Value::String(text) => {
+            let shown = masked(place, text);
+            return replace(text, shown);
+        }
+        Value::Number(_) if place == Place::Header => return replace(value, MASK.into()),
+        Value::Array(items) => {
+            for item in items {
+                has_changed |= mask_in(place, item);
+            }
+        }
         Value::Object(fields) => {
             for (key, value) in fields {
-                mask_in(place.inside(key), value);
+                has_changed |= mask_in(place.inside(key), value);
             }
         }
         _ => {}
     }
+    has_changed
+}
+
+/// Returns whether the new value differs.
+fn replace<T: PartialEq>(value: &mut T, new: T) -> bool {
+    std::mem::replace(value, new) != *value
 }
 
 fn masked(place: Place, text: &str) -> String {

@@ -112,6 +112,6 @@ pub mod internal {
     pub use crate::manifest::check_deployable;
     pub use crate::mask::overwrite_secrets;
     pub use crate::shorten::shorten;
-    pub use crate::text::sanitize_to;
+    pub use crate::text::{rewrite_strings, sanitize_to};
     pub use crate::waited::WaitedTime;
 }

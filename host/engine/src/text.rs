@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use serde_json::Value;
+
 /// Longest line, in bytes.
 pub(crate) const LINE_BYTES: usize = 4 << 10;
 
@@ -53,6 +55,24 @@ fn unsafe_on_screen(character: char) -> bool {
             character,
             '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
         )
+}
+
+/// Passes each string value of a JSON document through `rewrite`.
+pub fn rewrite_strings(document: &mut Value, rewrite: fn(&str) -> String) {
+    match document {
+        Value::String(text) => *text = rewrite(text),
+        Value::Array(items) => {
+            for item in items {
+                rewrite_strings(item, rewrite);
+            }
+        }
+        Value::Object(fields) => {
+            for value in fields.values_mut() {
+                rewrite_strings(value, rewrite);
+            }
+        }
+        _ => {}
+    }
 }
 
 #[cfg(test)]

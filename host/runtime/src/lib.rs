@@ -189,7 +189,7 @@ pub mod internal {
     pub use crate::backend::http::{HttpProxy, set_http_proxy};
     pub use crate::backend::named_secrets::{TestSecrets, check_secret_name, check_secrets};
     pub use crate::control::listings::ListedService;
-    pub use aedile_database::{ErrorKind as DatabaseErrorKind, without_quotations};
+    pub use aedile_database::{ErrorKind as DatabaseErrorKind, has_quotation, without_quotations};
 
     // Dry runs and plugin tests.
     pub use crate::model::not_exercised::{PREPARED_WRITES, shown_result};

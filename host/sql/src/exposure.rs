@@ -1,10 +1,21 @@
 //! Finds the other roles that can use a table, and keeps them from a new one.
 
-use sqlx::mysql::MySqlConnection;
-use sqlx::postgres::PgConnection;
-use sqlx::{AssertSqlSafe, Row as _};
-
 use crate::{Literal, Syntax};
+
+/// A connection that can read a server's catalog.
+pub trait Catalog {
+    /// Why a query has failed.
+    type Error;
+
+    /// The server's syntax.
+    fn syntax(&self) -> Syntax;
+
+    /// Runs a query whose result has `N` columns of text.
+    fn rows<const N: usize>(
+        &mut self,
+        query: String,
+    ) -> impl Future<Output = Result<Vec<[String; N]>, Self::Error>> + Send;
+}
 
 /// Who holds a privilege.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +49,15 @@ pub enum TableAccess {
     Write,
 }
 
+/// The other roles that can use a table.
+#[derive(Clone, Debug)]
+pub struct Exposure {
+    /// What each can do. A role can have several entries.
+    pub grants: Vec<(Grantee, TableAccess)>,
+    /// MariaDB and MySQL show other accounts only to a user who may read the database `mysql`.
+    pub is_complete: bool,
+}
+
 /// Which roles lose the right to write that default privileges have given them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writers {
@@ -50,7 +70,6 @@ pub enum Writers {
 /// A PostgreSQL statement that runs `creation`. If that creates the table, PUBLIC loses all privileges
 /// on it and on its sequence, and the `writers` all but `SELECT`, which a backup needs.
 pub fn create_protected(creation: &str, table: &str, writers: Writers) -> String {
-    let text = |text| Syntax::Postgres.encode(Literal::Text(text));
     let spared = match writers {
         Writers::All => "false",
         Writers::Assumed => {
@@ -71,9 +90,32 @@ pub fn create_protected(creation: &str, table: &str, writers: Writers) -> String
          LOOP EXECUTE format('REVOKE %s ON %s FROM %s', granted.privilege_type, granted.relation, \
            CASE WHEN granted.grantee = 0 THEN 'PUBLIC' ELSE granted.grantee::regrole::text END); \
          END LOOP; END",
-        table = text(table)
+        table = quoted(table)
     );
-    format!("DO {}", text(&body))
+    format!("DO {}", quoted(&body))
+}
+
+fn quoted(text: &str) -> String {
+    Syntax::Postgres.encode(Literal::Text(text))
+}
+
+/// The roles that can use a table, other than the connection's own, the owner and administrators.
+///
+/// # Errors
+/// A query has failed.
+pub async fn other_roles<C: Catalog>(catalog: &mut C, table: &str) -> Result<Exposure, C::Error> {
+    let (grants, is_complete) = match catalog.syntax() {
+        Syntax::Sqlite => (Vec::new(), true),
+        Syntax::Postgres => (postgres(catalog, table).await?, true),
+        Syntax::Mariadb => (
+            mariadb(catalog, table).await?,
+            lists_other_accounts(catalog).await?,
+        ),
+    };
+    Ok(Exposure {
+        grants,
+        is_complete,
+    })
 }
 
 /// Omits the table's owner, administrators, this role, and the groups that give it its privileges.
@@ -103,89 +145,96 @@ const POSTGRES: &str = "
             ) AS may_write
         FROM reach
     )
-    SELECT quote_ident(rolname) AS name, oid IS NULL AS is_public, may_write,
-        EXISTS (SELECT 1 FROM others o WHERE o.rolcanlogin AND pg_has_role(o.oid, a.oid, 'USAGE')) AS logs_in
+    SELECT quote_ident(rolname),
+        CASE WHEN oid IS NULL THEN 'public'
+            WHEN EXISTS (SELECT 1 FROM others o WHERE o.rolcanlogin AND pg_has_role(o.oid, a.oid, 'USAGE'))
+            THEN 'login' ELSE 'assumed' END,
+        CASE WHEN may_write THEN 'write' ELSE 'read' END
     FROM allowed a WHERE may_read OR may_write";
 
-pub(crate) async fn postgres(
-    connection: &mut PgConnection,
+async fn postgres<C: Catalog>(
+    catalog: &mut C,
     table: &str,
-) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
-    let table = Syntax::Postgres.encode(Literal::Text(table));
-    let sql = format!(
+) -> Result<Vec<(Grantee, TableAccess)>, C::Error> {
+    let query = format!(
         "WITH target AS (SELECT oid, relowner, relnamespace, relrowsecurity FROM pg_class \
-         WHERE oid = to_regclass({table})), {POSTGRES}"
+         WHERE oid = to_regclass({})), {POSTGRES}",
+        quoted(table)
     );
-    let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection);
     let mut found = Vec::new();
-    for row in rows.await? {
-        let grantee = if row.try_get("is_public")? {
-            Grantee::public()
-        } else if row.try_get("logs_in")? {
-            Grantee::Login(row.try_get("name")?)
-        } else {
-            Grantee::Assumed(row.try_get("name")?)
+    for [name, kind, access] in catalog.rows(query).await? {
+        let grantee = match kind.as_str() {
+            "public" => Grantee::public(),
+            "login" => Grantee::Login(name),
+            _ => Grantee::Assumed(name),
         };
-        let access = if row.try_get("may_write")? {
-            TableAccess::Write
-        } else {
-            TableAccess::Read
+        let access = match access.as_str() {
+            "read" => TableAccess::Read,
+            _ => TableAccess::Write,
         };
         found.push((grantee, access));
     }
     Ok(found)
 }
 
-/// Omits global privileges, which administrators have. The server shows other accounts only to a
-/// user who may read the database `mysql`.
+/// Omits the global privileges of administrators, and of the server's internal accounts.
 const MARIADB: &str = "
     SELECT CAST(grantee AS CHAR), CAST(privilege_type AS CHAR), CAST(CURRENT_USER() AS CHAR) FROM (
         SELECT grantee, privilege_type FROM information_schema.schema_privileges
         WHERE DATABASE() LIKE table_schema
         UNION SELECT grantee, privilege_type FROM information_schema.table_privileges
-        WHERE table_schema = DATABASE() AND table_name = ?
+        WHERE table_schema = DATABASE() AND table_name = $1
         UNION SELECT grantee, privilege_type FROM information_schema.column_privileges
-        WHERE table_schema = DATABASE() AND table_name = ?
+        WHERE table_schema = DATABASE() AND table_name = $1
+        UNION SELECT grantee, privilege_type FROM information_schema.user_privileges
+        WHERE grantee NOT LIKE '''mysql.%' AND grantee NOT IN (
+            SELECT grantee FROM information_schema.user_privileges
+            WHERE privilege_type IN ('SUPER', 'CREATE USER'))
     ) granted";
 
-pub(crate) async fn mariadb(
-    connection: &mut MySqlConnection,
+async fn lists_other_accounts<C: Catalog>(catalog: &mut C) -> Result<bool, C::Error> {
+    const ACCOUNTS: &str =
+        "SELECT DISTINCT CAST(grantee AS CHAR) FROM information_schema.user_privileges LIMIT 2";
+    Ok(catalog.rows::<1>(ACCOUNTS.to_owned()).await?.len() > 1)
+}
+
+async fn mariadb<C: Catalog>(
+    catalog: &mut C,
     table: &str,
-) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
-    let query = sqlx::query_as(MARIADB).bind(table).bind(table);
-    let rows: Vec<(String, String, String)> = query.fetch_all(&mut *connection).await?;
-    let public = granted_to_public(connection, table).await?;
-    let public = public.map(|access| (Grantee::public(), access));
-    let found = rows.into_iter().filter_map(|(account, privilege, own)| {
-        let access = access_of(&privilege)?;
+) -> Result<Vec<(Grantee, TableAccess)>, C::Error> {
+    let query = Syntax::Mariadb.inline(MARIADB, &[Literal::HexText(table)]);
+    let mut found = Vec::new();
+    for [account, privilege, own] in catalog.rows(query).await? {
         let grantee = match user_of(&account) {
             "" => Grantee::Everyone(account),
             "PUBLIC" => Grantee::public(),
             // Nodes on other hosts have accounts of the same name.
-            user if user == user_of(&own) => return None,
+            user if user == user_of(&own) => continue,
             _ => Grantee::Login(account),
         };
-        Some((grantee, access))
-    });
-    Ok(found.chain(public).collect())
+        if let Some(access) = access_of(&privilege) {
+            found.push((grantee, access));
+        }
+    }
+    if let Some(access) = granted_to_public(catalog, table).await? {
+        found.push((Grantee::public(), access));
+    }
+    Ok(found)
 }
 
 /// MariaDB lists the grants to `PUBLIC` among every user's own.
-async fn granted_to_public(
-    connection: &mut MySqlConnection,
+async fn granted_to_public<C: Catalog>(
+    catalog: &mut C,
     table: &str,
-) -> Result<Option<TableAccess>, sqlx::Error> {
+) -> Result<Option<TableAccess>, C::Error> {
+    const MATCHING: &str = "SELECT DATABASE() FROM DUAL WHERE DATABASE() LIKE $1";
     let mut strongest = None;
-    for row in sqlx::raw_sql("SHOW GRANTS")
-        .fetch_all(&mut *connection)
-        .await?
-    {
-        let statement: String = row.try_get_unchecked(0)?;
+    for [statement] in catalog.rows("SHOW GRANTS".to_owned()).await? {
         let Some((databases, access)) = public_grant(&statement, table) else {
             continue;
         };
-        let matching = sqlx::query("SELECT 1 FROM DUAL WHERE DATABASE() LIKE ?").bind(databases);
-        if matching.fetch_optional(&mut *connection).await?.is_some() {
+        let query = Syntax::Mariadb.inline(MATCHING, &[Literal::HexText(databases)]);
+        if !catalog.rows::<1>(query).await?.is_empty() {
             strongest = strongest.max(Some(access));
         }
     }

@@ -30,6 +30,7 @@ mod privileges;
 mod redact;
 mod remedy;
 mod script;
+mod secret_file;
 pub mod sqlite;
 mod tls;
 mod transport;
@@ -47,7 +48,9 @@ pub use privileges::{Privilege, Privileges};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::address::url_warnings;
-    pub use crate::exposure::{Grantee, TableAccess, Writers, create_protected};
+    pub use crate::exposure::{
+        Catalog, Exposure, Grantee, TableAccess, Writers, create_protected, other_roles,
+    };
     pub use crate::mariadb::packet::RowLimit;
     pub use crate::mariadb::session::{MysqlSession, login_warning};
     pub use crate::names::{
@@ -56,9 +59,9 @@ pub mod internal {
     pub use crate::postgres::login::Login;
     pub use crate::postgres::named_schema;
     pub use crate::postgres::route::Route;
-    pub use crate::privileges::other_roles;
     pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
     pub use crate::remedy::with_remedy;
     pub use crate::script::run_sqlite_script;
+    pub use crate::secret_file::{read_secret_file, secret_line, secret_text};
     pub use crate::transport::Socket;
 }

@@ -182,16 +182,19 @@ impl Query {
 
     /// One warning per parameter that has no effect.
     pub(crate) fn ignored(&self, url: &str, is_used: impl Fn(&str, &str) -> bool) -> Vec<String> {
-        let unused = self
-            .named(url)
-            .filter(|(key, value, _)| !is_used(key, value));
-        let warning = |(_, _, name): (_, _, Option<String>)| match name {
-            Some(name) => {
-                format!("the connection parameter {name} is not supported and is ignored")
+        let mut warnings = Vec::new();
+        for (key, value, name) in self.named(url) {
+            if is_used(key, value) {
+                continue;
             }
-            None => "an unknown connection parameter is ignored".to_owned(),
-        };
-        unused.map(warning).collect()
+            warnings.push(match name {
+                Some(name) => {
+                    format!("the connection parameter {name} is not supported and is ignored")
+                }
+                None => "an unknown connection parameter is ignored".to_owned(),
+            });
+        }
+        warnings
     }
 }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, SqlSafeStr as _};
+use sqlx::{
+    AssertSqlSafe, ColumnIndex, Connection as _, Decode, Executor as _, Row, SqlSafeStr as _,
+};
 
-use crate::exposure::{self, Grantee, TableAccess};
+use crate::exposure::Catalog;
 use crate::mariadb::error_number;
 use crate::postgres::locate::within;
 use crate::{DatabaseUrl, Literal, Syntax};
@@ -60,33 +62,10 @@ impl Privileges {
         url: &DatabaseUrl,
         clock: &SharedClock,
     ) -> Result<Option<Self>, sqlx::Error> {
-        Self::open(url, true, clock).await
-    }
-
-    /// The same for a database of jobs, whose tables must be named with their schema on PostgreSQL.
-    ///
-    /// # Errors
-    /// As for [`Self::connect`].
-    pub async fn of_jobs(
-        url: &DatabaseUrl,
-        clock: &SharedClock,
-    ) -> Result<Option<Self>, sqlx::Error> {
-        Self::open(url, false, clock).await
-    }
-
-    async fn open(
-        url: &DatabaseUrl,
-        has_log: bool,
-        clock: &SharedClock,
-    ) -> Result<Option<Self>, sqlx::Error> {
         let connection = match url {
             DatabaseUrl::Sqlite(_) => return Ok(None),
             DatabaseUrl::Postgres(url) => {
-                let server = if has_log {
-                    url.locate(clock, LIMIT).await?
-                } else {
-                    url.primary(clock, LIMIT).await?
-                };
+                let server = url.locate(clock, LIMIT).await?;
                 Connection::Postgres(within(clock, LIMIT, server.connect()).await?)
             }
             DatabaseUrl::Mariadb(server) => {
@@ -144,22 +123,44 @@ impl Privileges {
     }
 }
 
-/// The roles that can use a table, other than this one, the owner and administrators.
-///
-/// # Errors
-/// The server gave no conclusive answer.
-pub async fn other_roles(
-    role: &mut Privileges,
-    table: &str,
-) -> Result<Vec<(Grantee, TableAccess)>, sqlx::Error> {
-    match &mut role.connection {
-        Connection::Postgres(connection) => {
-            within(&role.clock, LIMIT, exposure::postgres(connection, table)).await
-        }
-        Connection::Mariadb(connection) => {
-            within(&role.clock, LIMIT, exposure::mariadb(connection, table)).await
+impl Catalog for Privileges {
+    type Error = sqlx::Error;
+
+    fn syntax(&self) -> Syntax {
+        match self.connection {
+            Connection::Postgres(_) => Syntax::Postgres,
+            Connection::Mariadb(_) => Syntax::Mariadb,
         }
     }
+
+    async fn rows<const N: usize>(
+        &mut self,
+        query: String,
+    ) -> Result<Vec<[String; N]>, sqlx::Error> {
+        let query = AssertSqlSafe(query);
+        match &mut self.connection {
+            Connection::Postgres(connection) => {
+                let rows = within(&self.clock, LIMIT, connection.fetch_all(query)).await?;
+                rows.iter().map(texts).collect()
+            }
+            Connection::Mariadb(connection) => {
+                let rows = within(&self.clock, LIMIT, connection.fetch_all(query)).await?;
+                rows.iter().map(texts).collect()
+            }
+        }
+    }
+}
+
+fn texts<R: Row, const N: usize>(row: &R) -> Result<[String; N], sqlx::Error>
+where
+    usize: ColumnIndex<R>,
+    String: for<'r> Decode<'r, R::Database>,
+{
+    let mut texts = [const { String::new() }; N];
+    for (column, text) in texts.iter_mut().enumerate() {
+        *text = row.try_get_unchecked(column)?;
+    }
+    Ok(texts)
 }
 
 async fn postgres(

@@ -146,21 +146,28 @@ impl Client {
     /// # Panics
     /// If no event arrives in time.
     pub async fn listen(&self) -> TcpStream {
-        let request = format!(
-            "GET /api/v1/events HTTP/1.1\r\nHost: {}\r\n\r\n",
-            self.address
-        );
+        self.first_events("/api/v1/events").await.0
+    }
+
+    /// Opens a stream of events without the token, and reads it to the end of its first overview.
+    ///
+    /// # Panics
+    /// If that does not arrive in time.
+    pub async fn first_events(&self, path: &str) -> (TcpStream, String) {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", self.address);
         let exchange = async {
             let mut stream = TcpStream::connect(self.address).await?;
             stream.write_all(request.as_bytes()).await?;
-            let mut reply_text = Vec::new();
-            while !String::from_utf8_lossy(&reply_text).contains("event: overview") {
-                if stream.read_buf(&mut reply_text).await? == 0 {
-                    let reply_text = String::from_utf8_lossy(&reply_text).into_owned();
-                    return Err(std::io::Error::other(reply_text));
+            let mut received = Vec::new();
+            loop {
+                let has_ended = stream.read_buf(&mut received).await? == 0;
+                let text = String::from_utf8_lossy(&received).into_owned();
+                match text.split_once("event: overview") {
+                    Some((_, rest)) if rest.contains("\n\n") => return Ok((stream, text)),
+                    _ if has_ended => return Err(std::io::Error::other(text)),
+                    _ => {}
                 }
             }
-            Ok(stream)
         };
         clock()
             .timeout(BOUND, exchange)

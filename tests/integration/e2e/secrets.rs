@@ -344,6 +344,10 @@ async fn the_keys_of_another_job_need_a_grant() {
     site.json(0, "plugin grant job state.read:aedile/kv/cleaner/ --wait");
     site.run(0, "get:aedile/kv/cleaner/theirs", "[yours]");
     site.run(0, "scan:aedile/kv/", "[yoursmine]");
+    let next = json!({"name": "job", "description": "next"});
+    site.write("next.wasm", build(next));
+    site.json(0, "plugin deploy DIR/next.wasm --canary 1 --wait");
+    site.run(0, "get:aedile/kv/cleaner/theirs", "[yours]");
     site.json(0, "plugin revoke job state.read --wait");
     site.run(6, "get:aedile/kv/cleaner/theirs", "state.read");
 }

@@ -136,8 +136,9 @@ async fn check_reports_other_roles_on_mariadb() {
     let service = database.role(&["ALL ON *"]).await.unwrap();
     assert_access(&shell, &["warn", "ok"]);
 
+    // This login cannot see the others, and the report says so.
     shell.connect(service);
-    assert_access(&shell, &[]);
+    assert_access(&shell, &["ok"]);
     let mut raw = database.raw().await.unwrap();
     raw.run("GRANT INSERT ON meta_log TO PUBLIC").await.unwrap();
     let report = shell.aedile(0, "check");

@@ -191,6 +191,10 @@ impl Application {
         if text == "SELECT 1" || text.contains("pg_stat_activity") {
             return Ok(Reply::changed(0));
         }
+        // `check` asks which other roles can use the keys.
+        if text.contains("pg_roles") {
+            return Ok(Reply::changed(0));
+        }
         if text.starts_with(INSERT) {
             session.pending = Some(statement.clone());
             return Ok(Reply::changed(1));

@@ -25,14 +25,15 @@ mod usage;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, State};
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::extract::{DefaultBodyLimit, Extension, State};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 use routes::routes;
 pub(crate) use usage::run_scans;
 
+use crate::audience::Audience;
 use crate::openapi::OPENAPI;
 use crate::ready::{ALIVE, Check, ready};
 use crate::response::{Json, MAX_BODY, Problem};
@@ -74,9 +75,12 @@ async fn alive(State(app): State<Arc<AppState>>) -> Response {
     Problem::new(503, "stopped", reason.to_owned()).into_response()
 }
 
-async fn is_ready(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response {
+async fn is_ready(
+    State(app): State<Arc<AppState>>,
+    Extension(audience): Extension<Audience>,
+) -> Response {
     let mut found = ready(&app, &app.observer.status());
-    if !middleware::may_see_reasons(&app.options, &headers) {
+    if !audience.may_see_reasons(&app.options) {
         let silent = |check: Check| Check {
             reason: None,
             ..check

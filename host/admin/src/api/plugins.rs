@@ -10,7 +10,7 @@ use aedile_runtime::internal::{
     ClusterPlugin, Heartbeat, JobHealth, RunningSettings, is_loaded, own_heartbeat, own_run_limits,
 };
 use aedile_runtime::{PluginStatus, RunLimits};
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::response::Response;
 use serde::Serialize;
 
@@ -145,7 +145,10 @@ pub(super) struct Plugins {
 }
 
 /// `GET /api/v1/plugins`.
-pub(super) async fn list(State(app): State<Arc<AppState>>, audience: Audience) -> Response {
+pub(super) async fn list(
+    State(app): State<Arc<AppState>>,
+    Extension(audience): Extension<Audience>,
+) -> Response {
     audience.show(Plugins {
         plugins: describe(&app, |_| true),
     })
@@ -155,7 +158,7 @@ pub(super) async fn list(State(app): State<Arc<AppState>>, audience: Audience) -
 pub(super) async fn one(
     State(app): State<Arc<AppState>>,
     Name(name): Name,
-    audience: Audience,
+    Extension(audience): Extension<Audience>,
 ) -> Result<Response, Problem> {
     let found = describe(&app, |known| known == name).pop();
     Ok(audience.show(found.ok_or_else(|| unknown(&name, names(&app)))?))
@@ -174,7 +177,7 @@ pub(super) struct History {
 pub(super) async fn history(
     State(app): State<Arc<AppState>>,
     Name(name): Name,
-    audience: Audience,
+    Extension(audience): Extension<Audience>,
 ) -> Result<Response, Problem> {
     require_plugin(&app, &name)?;
     let state = app.observer.log().view().state.clone();

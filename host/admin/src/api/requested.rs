@@ -7,7 +7,7 @@ use aedile_ops::internal::{Effect, RequestPage, Retried, Retry, request_page};
 use aedile_ops::runs::{Declared, HeldRun, RequestedRun, RunQueue, RunState, input_to_repeat};
 use aedile_runtime::internal::RequestFilter;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::{Extension, Query, State};
 use serde::{Deserialize, Serialize};
 
 use super::actions::{Done, author, editor};
@@ -212,7 +212,7 @@ pub(super) async fn approve(
 /// `GET /api/v1/requested-runs`.
 pub(super) async fn list(
     State(app): App,
-    audience: Audience,
+    Extension(audience): Extension<Audience>,
     query: Result<Query<RequestedQuery>, QueryRejection>,
 ) -> Result<Json<RequestedRuns>, Problem> {
     let Query(query) = query?;
@@ -233,7 +233,7 @@ pub(super) async fn list(
 pub(super) async fn one(
     State(app): App,
     Name(id): Name,
-    audience: Audience,
+    Extension(audience): Extension<Audience>,
 ) -> Result<Json<RequestedRun>, Problem> {
     let mut request = queue(&app).find(&id).await?;
     audience.mask_input(&mut request);

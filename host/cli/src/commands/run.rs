@@ -12,7 +12,7 @@ use aedile_ops::{Logins, Node};
 use aedile_runtime::internal::{PassReport, StopProgress, run_pass};
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::{Observer, Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
-use aedile_storage::StoreOptions;
+use aedile_storage::{StorageUri, StoreOptions};
 use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
 
@@ -84,20 +84,28 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
     let mut reloaded = None;
     loop {
         let config = reloaded.as_ref().unwrap_or(config);
-        let logins = |of: &Config| Some((of.meta_url().ok()?.expose(), of.storage().ok()?));
         let used = logins(config);
         let error = match serve(config, leaf, &stop, &mut supervision).await? {
             End::Finished(exit) => return Ok(exit),
             End::LoginRefused(error) => error,
         };
         match Config::load(leaf) {
-            Ok(new) if logins(&new) != used && !stop.is_cancelled() => {
+            Ok(new) if has_new_logins(&new, used.as_ref()) && !stop.is_cancelled() => {
                 tracing::warn!(%error, "restarting, because the configured credentials have changed");
                 reloaded = Some(new);
             }
             _ => return Err(error.into()),
         }
     }
+}
+
+/// The metadata's URL and the store, if both are valid.
+fn logins(config: &Config) -> Option<(String, StorageUri)> {
+    Some((config.meta_url().ok()?.expose(), config.storage().ok()?))
+}
+
+fn has_new_logins(config: &Config, used: Option<&(String, StorageUri)>) -> bool {
+    logins(config).is_some_and(|new| Some(&new) != used)
 }
 
 /// The signals and the watchdog of a node's process. A simulated one has neither.

@@ -1,10 +1,10 @@
 //! The secrets that plugins may read: `[secrets.NAME]` and `AEDILE_SECRETS_NAME_KEY`.
 
+use aedile_engine::credentials::MASK;
 use aedile_runtime::SecretEntry;
 
 use super::tables::{PLUGINS, Section, Table, reason_of};
 use super::{Config, ConfigError, path};
-use crate::secrets::MASK;
 
 const SECTION: Section = Section::Secrets;
 const FILE: &str = "file";

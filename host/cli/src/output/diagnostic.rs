@@ -2,8 +2,7 @@
 
 use std::borrow::Cow;
 
-use aedile_engine::internal::shorten;
-use serde_json::Value;
+use aedile_engine::internal::{rewrite_strings, shorten};
 
 use crate::secrets;
 
@@ -21,25 +20,16 @@ pub(super) fn log_event(event: &str) -> String {
     if short != masked
         && let Ok(mut fields) = serde_json::from_str(&masked)
     {
-        shorten_strings(&mut fields);
+        rewrite_strings(&mut fields, diagnostic);
         short = Cow::Owned(fields.to_string());
     }
     // A line break within a value could forge another event.
     short.replace('\n', "\\n")
 }
 
-fn shorten_strings(value: &mut Value) {
-    match value {
-        Value::String(text) => *text = diagnostic(text),
-        Value::Array(items) => items.iter_mut().for_each(shorten_strings),
-        Value::Object(fields) => fields.values_mut().for_each(shorten_strings),
-        _ => {}
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

@@ -124,15 +124,12 @@ pub(crate) fn heading(text: &str) {
 
 /// Prints a value as JSON, with the credentials in its configurations masked.
 pub(crate) fn json(value: &impl Serialize) -> anyhow::Result<()> {
-    let plain = serde_json::to_value(value)?;
-    let mut masked = plain.clone();
-    aedile_engine::credentials::mask_report(&mut masked);
-    // Only the original has its fields in their declared order.
-    if masked == plain {
-        json_in_full(value)
-    } else {
-        json_in_full(&masked)
+    let mut document = serde_json::to_value(value)?;
+    if aedile_engine::credentials::mask_report(&mut document) {
+        return json_in_full(&document);
     }
+    // Only the original has its fields in their declared order.
+    json_in_full(value)
 }
 
 /// Prints a value as JSON, for an export or for a client that has the admin token.

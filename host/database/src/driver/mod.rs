@@ -7,12 +7,16 @@ pub(crate) mod sqlite;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_sql::Syntax;
+use aedile_sql::internal::Catalog;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
 use crate::foresight::Moment;
 use crate::rules::Kind;
-use crate::{Column, Dialect, Error, Options, Remark, ReplacedLimit, Rows, Statement, Warnings};
+use crate::{
+    Column, Dialect, Error, Options, Remark, ReplacedLimit, Rows, Statement, Value, Warnings,
+};
 
 /// The limit for the results of this crate's own statements.
 const OWN_RESULT_BYTES: usize = 1 << 20;
@@ -123,6 +127,30 @@ pub(crate) trait Connection: Send {
     async fn run_own(&mut self, statement: &Statement, kind: Kind) -> Result<Rows, Error> {
         self.run(statement, kind, OWN_RESULT_BYTES).await
     }
+}
+
+impl Catalog for &mut dyn Connection {
+    type Error = Error;
+
+    fn syntax(&self) -> Syntax {
+        match self.server().dialect {
+            Dialect::Postgres => Syntax::Postgres,
+            Dialect::Mysql => Syntax::Mariadb,
+            Dialect::Sqlite => Syntax::Sqlite,
+        }
+    }
+
+    async fn rows<const N: usize>(&mut self, query: String) -> Result<Vec<[String; N]>, Error> {
+        let result = self.run_own(&Statement::plain(query), Kind::Read).await?;
+        Ok(result.rows.iter().map(|row| texts(row)).collect())
+    }
+}
+
+fn texts<const N: usize>(row: &[Value]) -> [String; N] {
+    std::array::from_fn(|column| {
+        let text = row.get(column).and_then(Value::as_str);
+        text.unwrap_or_default().to_owned()
+    })
 }
 
 /// Closes a connection, or drops it if its server does not answer.

@@ -70,31 +70,43 @@ fn token_length(
     word: usize,
     is_connection_string: bool,
 ) -> Option<usize> {
-    let until = |ends: &[char]| rest.find(ends).unwrap_or(rest.len());
     let is_password = name == "password" || (first == "identified" && name == "by");
     if is_password && gap.trim_start() == "'" && gap.starts_with(char::is_whitespace) {
-        return Some(until(&['\'']));
+        return Some(length_before(rest, &['\'']));
     }
     if is_password && gap == "=" && is_connection_string {
-        return Some(until(&['\'', ' ', '\n']));
+        return Some(length_before(rest, &['\'', ' ', '\n']));
     }
     // Base64 has these characters too.
     let end = rest.find(|c| !is_in_word(c) && !"+/=".contains(c));
-    let (word, token) = (&rest[..word], &rest[..end.unwrap_or(rest.len())]);
-    let is_assigned = gap == "="
-        || (gap.contains(['\'', '"'])
-            && gap
-                .chars()
-                .all(|c| c.is_whitespace() || "'\"\\:=>,".contains(c)));
-    let is_token = match (name.as_str(), gap) {
-        _ if word.len() >= ISSUED_BYTES && ISSUERS.iter().any(|start| word.starts_with(start)) => {
-            true
-        }
+    let token = &rest[..end.unwrap_or(rest.len())];
+    if is_issued(&rest[..word]) || is_announced(name, gap, token) {
+        return Some(token.len());
+    }
+    None
+}
+
+fn length_before(text: &str, ends: &[char]) -> usize {
+    text.find(ends).unwrap_or(text.len())
+}
+
+fn is_issued(word: &str) -> bool {
+    word.len() >= ISSUED_BYTES && ISSUERS.iter().any(|start| word.starts_with(start))
+}
+
+/// Whether the name before a token makes it a credential.
+fn is_announced(name: &str, gap: &str, token: &str) -> bool {
+    match (name, gap) {
         ("bearer", " ") => token.len() >= TOKEN_BYTES,
         ("basic" | "token", " ") => is_random(token),
-        _ => is_assigned && names_value(name) && is_mixed(token, TOKEN_BYTES),
-    };
-    is_token.then_some(token.len())
+        _ => is_assignment(gap) && names_value(name) && is_mixed(token, TOKEN_BYTES),
+    }
+}
+
+/// Whether this can stand between a name and its value in a form, in JSON or in SQL.
+fn is_assignment(gap: &str) -> bool {
+    let mut signs = gap.chars().filter(|c| !c.is_whitespace());
+    gap == "=" || (gap.contains(['\'', '"']) && signs.all(|c| "'\"\\:=>,".contains(c)))
 }
 
 /// Columns such as `token_expires_at` describe a credential, and do not hold one.
@@ -110,33 +122,40 @@ fn in_url(text: &str, scheme: &Range<usize>) -> Vec<Range<usize>> {
     let rest = &text[start..];
     // A text that is one URL can have any character in it.
     let is_whole = text[..scheme.start].trim().is_empty();
-    let is_end = |c: char| c.is_whitespace() || "'\"`<>\\".contains(c);
-    let length = rest.find(|c| !is_whole && is_end(c));
+    let length = rest.find(|c| !is_whole && ends_url(c));
     let url = rest[..length.unwrap_or(rest.len())].trim_end();
-    let host_end = url.find(['/', '?', '#']).unwrap_or(url.len());
     let is_http = text[scheme.clone()]
         .to_ascii_lowercase()
         .starts_with("http");
-    let login = url[..host_end]
-        .rfind('@')
-        .map(|end| match url[..end].find(':') {
-            Some(colon) => colon + 1..end,
-            None if is_http => 0..end,
-            None => end..end,
-        });
-    let tail = if is_http {
-        Some(host_end)
+    let host_end = length_before(url, &['/', '?', '#']);
+    let public_end = if is_http {
+        host_end
     } else {
-        url.find(['?', '#'])
+        length_before(url, &['?', '#'])
     };
-    let tail = tail.map(|separator| separator + 1..url.len());
-    let spans = login
-        .into_iter()
-        .chain(tail)
-        .filter(|span| !span.is_empty());
+    let spans = [
+        in_login(&url[..host_end], is_http),
+        public_end + 1..url.len(),
+    ];
     spans
+        .into_iter()
+        .filter(|span| !span.is_empty())
         .map(|span| start + span.start..start + span.end)
         .collect()
+}
+
+/// The password before a URL's host, which may be empty. In HTTP, a user without one is a token.
+fn in_login(authority: &str, is_http: bool) -> Range<usize> {
+    let end = authority.rfind('@').unwrap_or(0);
+    match authority[..end].find(':') {
+        Some(colon) => colon + 1..end,
+        None if is_http => 0..end,
+        None => end..end,
+    }
+}
+
+fn ends_url(c: char) -> bool {
+    c.is_whitespace() || "'\"`<>\\".contains(c)
 }
 
 fn is_in_word(c: char) -> bool {

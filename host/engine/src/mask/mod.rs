@@ -16,9 +16,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 
 use self::escapes::Reading;
 pub use self::whole::overwrite_secrets;
+use crate::credentials::MASK;
 use crate::text::LINE_BYTES;
-
-const REPLACEMENT: &str = "***";
 
 /// The length of a fragment. A shorter secret is matched whole.
 const FRAGMENT_BYTES: usize = 12;
@@ -86,7 +85,7 @@ impl Mask {
             if !is_hidden {
                 masked.push(character);
             } else if !was_hidden {
-                masked.push_str(REPLACEMENT);
+                masked.push_str(MASK);
             }
             was_hidden = is_hidden;
         }

@@ -344,15 +344,16 @@ pub(crate) fn added_destructive(previous: Option<&Record>, record: &Record) -> V
 }
 
 /// One warning for each setting that holds a credential, with the place where that belongs.
-fn credential_warnings<'a>(
-    plugin: &'a str,
-    record: &'a Record,
-) -> impl Iterator<Item = String> + 'a {
-    let module = (record.module == ModuleRef::Embedded).then(|| module_of(plugin));
-    keys_with_tokens(&record.config).filter_map(move |key| {
-        let remedy = match (module, key) {
+fn credential_warnings(plugin: &str, record: &Record) -> Vec<String> {
+    let builtin = match record.module {
+        ModuleRef::Embedded => Some(module_of(plugin)),
+        _ => None,
+    };
+    let mut warnings = Vec::new();
+    for key in keys_with_tokens(&record.config) {
+        let remedy = match (builtin, key) {
             // A notifier's own warning covers any path.
-            (Some("notify"), "url") => return None,
+            (Some("notify"), "url") => continue,
             (Some("http"), "url") => "move it to `@url` in `http-allow`",
             (Some("http"), _) => "move the credential to a secret header in `http-allow`",
             (Some("sql" | "row-ttl"), _) => {
@@ -361,6 +362,9 @@ fn credential_warnings<'a>(
             _ => "move the credential to a named secret",
         };
         let key = key.escape_debug();
-        Some(format!("warning: anyone who can read the metadata can read `{key}`; {remedy}"))
-    })
+        warnings.push(format!(
+            "warning: anyone who can read the metadata can read `{key}`; {remedy}"
+        ));
+    }
+    warnings
 }

@@ -1,10 +1,11 @@
 //! Reports the other database roles that can use Aedile's tables.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use aedile_log::TableState;
 use aedile_sql::Privileges;
-use aedile_sql::internal::{Grantee, TableAccess, other_roles};
+use aedile_sql::internal::{Exposure, Grantee, TableAccess, other_roles};
 use aedile_state::internal::Mode;
 
 use super::Findings;
@@ -12,6 +13,8 @@ use super::Findings;
 pub(super) const TOPIC: &str = "access";
 /// How many roles one finding names.
 const NAMED: usize = 20;
+const UNLISTED: &str =
+    "other accounts are not checked, because this login may not read the database `mysql`";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Concern {
@@ -50,17 +53,22 @@ pub(super) async fn check(
     findings: &mut Findings,
 ) {
     let mut tables_by_role: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    let mut is_complete = true;
     for table in tables.iter().filter(|table| table.present) {
-        let grants = match other_roles(role, table.name).await {
-            Ok(grants) => grants,
+        let exposure = match other_roles(role, table.name).await {
+            Ok(exposure) => exposure,
             Err(error) => {
                 let text = format!("the privileges of other roles are unverified: {error}");
                 return findings.warn(TOPIC, text, "");
             }
         };
-        for grant in strongest(grants) {
+        is_complete &= exposure.is_complete;
+        for grant in strongest(exposure.grants) {
             tables_by_role.entry(grant).or_default().push(table.name);
         }
+    }
+    if !is_complete {
+        findings.ok(TOPIC, UNLISTED);
     }
     let mut groups: BTreeMap<_, BTreeSet<Grantee>> = BTreeMap::new();
     for ((grantee, access), tables) in tables_by_role {
@@ -85,18 +93,21 @@ pub(super) async fn check(
 /// Reports who can use the table of transaction keys in a database of jobs.
 pub(super) fn of_key_table(
     subject: &str,
-    grants: Result<Vec<(Grantee, TableAccess)>, String>,
+    exposure: Result<Exposure, impl Display>,
     findings: &mut Findings,
 ) {
-    let grants = match grants {
-        Ok(grants) => strongest(grants),
+    let exposure = match exposure {
+        Ok(exposure) => exposure,
         Err(error) => {
             let text = format!("{subject}: the privileges of other roles are unverified: {error}");
             return findings.warn(TOPIC, text, "");
         }
     };
+    if !exposure.is_complete {
+        findings.ok(TOPIC, format!("{subject}: {UNLISTED}"));
+    }
     let mut groups: BTreeMap<_, BTreeSet<Grantee>> = BTreeMap::new();
-    for (grantee, access) in grants {
+    for (grantee, access) in strongest(exposure.grants) {
         // A login may be another job's, or a backup's.
         let is_login = matches!(grantee, Grantee::Login(_));
         groups

@@ -21,13 +21,20 @@ struct Fault {
     remedy: Option<(ErrorKind, &'static str)>,
 }
 
+impl From<ModuleError> for Fault {
+    fn from(error: ModuleError) -> Self {
+        let remedy = if error.transient() {
+            None
+        } else {
+            Some((ErrorKind::Storage, "deploy the same module again"))
+        };
+        let reason = describe(&error);
+        Self { reason, remedy }
+    }
+}
+
 async fn load(stored: &StoredModule, store: &Store, trust: &Trust) -> Result<(), Fault> {
-    let read = async { store.module(&stored.digest.parse()?, stored.size).await };
-    let module = read.await.map_err(|error: ModuleError| Fault {
-        reason: describe(&error),
-        remedy: (!error.transient())
-            .then_some((ErrorKind::Storage, "deploy the same module again")),
-    })?;
+    let module = store.module(&stored.digest.parse()?, stored.size).await?;
     let verdict = trust.check(&module, stored.signature.as_deref());
     verdict.map(drop).map_err(|error| Fault {
         reason: describe(&error),

@@ -4,17 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use aedile_sql::internal::{read_secret_file, secret_line, secret_text};
+
 /// A file may be on a network mount.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
-
-const MAX_BYTES: usize = 16 << 10;
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Where a secret is.
 #[derive(Clone, PartialEq, Eq)]
@@ -47,7 +44,7 @@ impl Source {
     fn read(&self) -> Result<Vec<u8>, String> {
         match self {
             Self::File(path) => {
-                read_file(path).map_err(|error| format!("its file cannot be read: {error}"))
+                read_secret_file(path).map_err(|error| format!("its file cannot be read: {error}"))
             }
             Self::Variable(name) if name.starts_with('$') => Err(
                 "its environment variable is not set; write env:VARIABLE without `$`".to_owned(),
@@ -92,12 +89,7 @@ impl<T: Clone> Rotating<T> {
         service: impl fmt::Display,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<T, String> {
-        self.read_text(service, |text| {
-            if text.contains(['\r', '\n']) {
-                return Err("its value must be one line".to_owned());
-            }
-            parse(text)
-        })
+        self.read_text(service, |text| parse(secret_line(text)?))
     }
 
     /// Like [`Self::read`], for a value that may have several lines.
@@ -106,7 +98,7 @@ impl<T: Clone> Rotating<T> {
         service: impl fmt::Display,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<T, String> {
-        let parsed = trimmed(&self.source.read()?).and_then(parse);
+        let parsed = secret_text(&self.source.read()?).and_then(parse);
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match (parsed, &*last) {
             (Ok(value), _) => Ok(last.insert(value).clone()),
@@ -117,28 +109,4 @@ impl<T: Clone> Rotating<T> {
             (Err(reason), None) => Err(reason),
         }
     }
-}
-
-/// The text of a value, without what editors add around it.
-fn trimmed(bytes: &[u8]) -> Result<&str, String> {
-    let text = str::from_utf8(bytes).ok();
-    match text.map(|text| text.trim_start_matches(BYTE_ORDER_MARK).trim_ascii()) {
-        Some("") => Err("its value is empty".to_owned()),
-        Some(text) if bytes.len() <= MAX_BYTES && !text.contains('\0') => Ok(text),
-        _ => Err(format!(
-            "its value must be UTF-8 text of at most {MAX_BYTES} bytes"
-        )),
-    }
-}
-
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    // Opening a pipe could block forever.
-    if !path.metadata()?.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(MAX_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)?;
-    Ok(bytes)
 }

@@ -44,17 +44,15 @@ pub(super) struct Security {
 impl Security {
     /// A certificate's file implies TLS, and an authority's implies its check.
     pub(super) fn of(query: &Query) -> Result<Self, UrlError> {
-        let text = |names: &[&str]| query.get(names).filter(|value| !value.is_empty());
-        let file = |names: &[&str]| text(names).map(|path| Pem::File(path.into()));
         let mode = query
             .get(&["ssl-mode", "sslmode"])
             .map_or(Ok(MySqlSslMode::Preferred), str::parse);
         let mode = mode.map_err(|_| {
             UrlError::Form(
-                "ssl-mode must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY",
+                "sslmode or ssl-mode must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY",
             )
         })?;
-        let check = match (mode, file(&["ssl-ca", "sslca"])) {
+        let check = match (mode, file(query, &["ssl-ca", "sslca"])) {
             (MySqlSslMode::VerifyIdentity, Some(authority)) => Check::IssuerAndHost(authority),
             (MySqlSslMode::VerifyIdentity, None) => Check::System,
             (_, Some(authority)) => Check::Issuer(authority),
@@ -68,23 +66,13 @@ impl Security {
             (_, None) => Check::Nothing,
         };
         let mut tls = Tls::new(Client::Mysql, check);
-        tls.identity = match (file(&["ssl-cert", "sslcert"]), file(&["ssl-key", "sslkey"])) {
+        tls.identity = match (
+            file(query, &["ssl-cert", "sslcert"]),
+            file(query, &["ssl-key", "sslkey"]),
+        ) {
             (None, None) => None,
             (Some(certificate), Some(key)) => Some((certificate, key)),
             _ => return Err(UrlError::Form("set both ssl-cert and ssl-key, or neither")),
-        };
-        let allows_cleartext = match query
-            .get(&CLEARTEXT)
-            .map(str::to_ascii_lowercase)
-            .as_deref()
-        {
-            Some("" | "true" | "1" | "on") => true,
-            None | Some("false" | "0" | "off") => false,
-            Some(_) => {
-                return Err(UrlError::Form(
-                    "enable-cleartext-plugin must be true or false",
-                ));
-            }
         };
         let is_disabled = matches!(mode, MySqlSslMode::Disabled);
         let is_demanded = !matches!(mode, MySqlSslMode::Preferred)
@@ -93,8 +81,27 @@ impl Security {
         Ok(Self {
             requires_tls: is_demanded && !is_disabled,
             tls: (!is_disabled).then_some(tls),
-            server_name: text(&["tls-sni-servername"]).map(str::to_owned),
-            allows_cleartext,
+            server_name: text(query, &["tls-sni-servername"]).map(str::to_owned),
+            allows_cleartext: allows_cleartext(query)?,
         })
+    }
+}
+
+fn text<'a>(query: &'a Query, names: &[&str]) -> Option<&'a str> {
+    query.get(names).filter(|value| !value.is_empty())
+}
+
+fn file(query: &Query, names: &[&str]) -> Option<Pem> {
+    Some(Pem::File(text(query, names)?.into()))
+}
+
+fn allows_cleartext(query: &Query) -> Result<bool, UrlError> {
+    let value = query.get(&CLEARTEXT).unwrap_or("false");
+    match value.to_ascii_lowercase().as_str() {
+        "" | "true" | "1" | "on" => Ok(true),
+        "false" | "0" | "off" => Ok(false),
+        _ => Err(UrlError::Form(
+            "enable-cleartext-plugin must be true or false",
+        )),
     }
 }

@@ -114,7 +114,7 @@ impl MysqlServer {
         if let Some(DatabaseUrl::Mariadb(current)) = login_file::current(&self.url) {
             let options = server.options.username(current.options.get_username());
             server.options = options.password(&current.password);
-            server.password = current.password;
+            (server.password, server.security) = (current.password, current.security);
         }
         server
     }

@@ -106,6 +106,7 @@ impl PostgresUrl {
                     server.database.get_or_insert_with(|| server.user.clone());
                 }
                 (server.user, server.password) = (current.user, current.password);
+                server.security = current.security;
             }
         }
         Ok(found)

@@ -30,6 +30,15 @@ pub(super) struct Channel {
     pub(super) certificate: Option<CertificateDer<'static>>,
 }
 
+impl Channel {
+    fn plain(socket: Box<dyn Socket>) -> Self {
+        Self {
+            socket,
+            certificate: None,
+        }
+    }
+}
+
 impl Route {
     /// Opens a connection without logging in.
     ///
@@ -41,20 +50,16 @@ impl Route {
 
     /// From now on, the route leads to the server that has answered.
     pub(super) async fn open(&mut self) -> io::Result<Channel> {
-        let plain = |socket| Channel {
-            socket,
-            certificate: None,
-        };
         let mut socket;
         (socket, self.endpoint) = self.endpoint.connect().await?;
         let security = &self.security;
         // As in libpq, a Unix socket never uses TLS.
         if security.mode <= Mode::Allow || matches!(self.endpoint, Endpoint::Unix(_)) {
-            return Ok(plain(socket));
+            return Ok(Channel::plain(socket));
         }
         if !security.is_direct && !offers_tls(&mut socket).await? {
             if security.mode == Mode::Prefer {
-                return Ok(plain(socket));
+                return Ok(Channel::plain(socket));
             }
             return Err(io::Error::other("the server does not support TLS"));
         }

@@ -4,6 +4,7 @@
 use std::env;
 use std::path::PathBuf;
 
+use rustls::SupportedProtocolVersion;
 use rustls::version::{TLS12, TLS13};
 
 use crate::UrlError;
@@ -210,52 +211,57 @@ impl Settings<'_> {
         Ok(of_variable.or(is_required.then_some(Mode::Require)))
     }
 
+    /// The file that a parameter or a variable names, or else the one in `~/.postgresql`.
+    fn file(&self, names: &[&str], variable: &str, default: &str) -> Option<Pem> {
+        match self.text(names, variable) {
+            Some(value) => Some(pem(value)),
+            None => default_file(default),
+        }
+    }
+
     fn tls(&self, check: Check) -> Result<Tls, UrlError> {
-        let file = |names: &[&str], variable, default| {
-            self.text(names, variable)
-                .map(pem)
-                .or_else(|| default_file(default))
-        };
         let mut tls = Tls::new(Client::Libpq, check);
         if matches!(tls.check, Check::System) && self.text(&["sslcrl"], "PGSSLCRL").is_some() {
             return Err(UrlError::Form(
                 "sslcrl needs the authority's file in sslrootcert",
             ));
         }
-        tls.revocations = file(&["sslcrl"], "PGSSLCRL", "root.crl");
+        tls.revocations = self.file(&["sslcrl"], "PGSSLCRL", "root.crl");
         let uses = [("disable", false), ("allow", true)];
-        let certificate = file(&["sslcert", "ssl-cert"], "PGSSLCERT", "postgresql.crt");
+        let certificate = self.file(&["sslcert", "ssl-cert"], "PGSSLCERT", "postgresql.crt");
         if self.choice("sslcertmode", "PGSSLCERTMODE", &uses)? != Some(false)
             && let Some(certificate) = certificate
         {
-            let key = file(&["sslkey", "ssl-key"], "PGSSLKEY", "postgresql.key");
+            let key = self.file(&["sslkey", "ssl-key"], "PGSSLKEY", "postgresql.key");
             let missing = UrlError::Form("the client's certificate has no key; set sslkey");
             tls.identity = Some((certificate, key.ok_or(missing)?));
         }
-        let versions = [("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];
+        tls.versions = self.versions()?;
+        let sends_name = self.choice("sslsni", "PGSSLSNI", &[("0", false), ("1", true)])?;
+        tls.sends_host_name = sends_name.unwrap_or(true);
+        Ok(tls)
+    }
+
+    fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, UrlError> {
+        let minors = [("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];
         let oldest = self.choice(
             "ssl_min_protocol_version",
             "PGSSLMINPROTOCOLVERSION",
-            &versions,
+            &minors,
         )?;
         let newest = self.choice(
             "ssl_max_protocol_version",
             "PGSSLMAXPROTOCOLVERSION",
-            &versions,
+            &minors,
         )?;
-        let allowed = oldest.unwrap_or(2)..=newest.unwrap_or(3);
-        tls.versions = [(3, &TLS13), (2, &TLS12)]
-            .into_iter()
-            .filter_map(|(minor, version)| allowed.contains(&minor).then_some(version))
-            .collect();
-        if tls.versions.is_empty() {
-            return Err(UrlError::Form(
+        match (oldest.unwrap_or(2), newest.unwrap_or(3)) {
+            (..=2, 3) => Ok(vec![&TLS13, &TLS12]),
+            (..=2, 2) => Ok(vec![&TLS12]),
+            (3, 3) => Ok(vec![&TLS13]),
+            _ => Err(UrlError::Form(
                 "the protocol versions must include TLSv1.2 or TLSv1.3",
-            ));
+            )),
         }
-        let sends_name = self.choice("sslsni", "PGSSLSNI", &[("0", false), ("1", true)])?;
-        tls.sends_host_name = sends_name.unwrap_or(true);
-        Ok(tls)
     }
 
     /// `require_auth` lists the allowed methods, or with `!` the forbidden ones.

@@ -187,7 +187,10 @@ fn check_extension(extension: &X509Extension<'_>, position: usize) -> Result<(),
         _ if extension.critical => return Err(Fault::UnhandledCriticalExtension),
         _ => true,
     };
-    is_suitable.then_some(()).ok_or(Fault::InvalidPurpose)
+    if !is_suitable {
+        return Err(Fault::InvalidPurpose);
+    }
+    Ok(())
 }
 
 /// Only a root may lack the extension that says so.

@@ -26,6 +26,25 @@ pub(super) struct Verifier {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
+impl Verifier {
+    fn verify_by_web_rules(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        roots: &RootCertStore,
+        name: Option<&ServerName<'_>>,
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let algorithms = self.algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
+        match name {
+            Some(name) => verify_server_name(&parsed, name),
+            None => Ok(()),
+        }
+    }
+}
+
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
@@ -35,27 +54,19 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verify_strictly = |roots: &RootCertStore, checks_host: bool| {
-            let (parsed, all) = (
-                ParsedCertificate::try_from(certificate)?,
-                self.algorithms.all,
-            );
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all)?;
-            if checks_host {
-                verify_server_name(&parsed, name)?;
-            }
-            Ok::<_, rustls::Error>(())
-        };
         match &self.trust {
             Trust::Anyone => {}
-            Trust::System(roots) => verify_strictly(roots, true)?,
+            Trust::System(roots) => {
+                self.verify_by_web_rules(certificate, intermediates, roots, Some(name), now)?;
+            }
             Trust::Named(authority, host_rule) => {
                 let chain = authority.verify(certificate, intermediates, now)?;
                 // rustls enforces name constraints, but not on a common name.
                 if chain::constrains_names(&chain) {
                     let mut roots = RootCertStore::empty();
                     roots.add_parsable_certificates(authority.certificates.iter().cloned());
-                    verify_strictly(&roots, host_rule.is_some())?;
+                    let name = host_rule.map(|_| name);
+                    self.verify_by_web_rules(certificate, intermediates, &roots, name, now)?;
                 }
                 if host_rule.is_some_and(|rule| !host_name::is_for(&chain[0], name, rule)) {
                     return Err(CertificateError::NotValidForName.into());

@@ -6,6 +6,7 @@ use aedile_sql::internal::{Grantee, TableAccess};
 use super::*;
 
 aedile_tests_support::for_each_database!(an_error_marks_what_can_come_from_a_row);
+aedile_tests_support::for_each_server!(a_missing_name_that_is_written_out_is_not_marked);
 
 async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
     const DELETE: &str = "DELETE FROM person";
@@ -20,6 +21,39 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
             ),
             &[
                 (DELETE, "insufficient_privilege"),
+                (
+                    "SELECT left(name, 4)::regclass FROM person",
+                    "undefined_table",
+                ),
+                (
+                    "SELECT current_setting(name) FROM person",
+                    "undefined_object",
+                ),
+                (
+                    "SELECT nextval(replace(name, ' ', '.')) FROM person",
+                    "invalid_schema_name",
+                ),
+                (
+                    "SELECT replace(name, ' ', '@mail.example.')::regclass FROM person",
+                    "feature_not_supported",
+                ),
+                ("SELECT name::regtype FROM person", "syntax_error"),
+                (
+                    "DO $$BEGIN EXECUTE format('SELECT %I', (TABLE person)); END$$",
+                    "undefined_column",
+                ),
+                (
+                    "DO $$BEGIN EXECUTE format('SELECT %I()', (TABLE person)); END$$",
+                    "undefined_function",
+                ),
+                (
+                    "DO $$BEGIN EXECUTE format('TRUNCATE %I', (TABLE person)); END$$",
+                    "undefined_table",
+                ),
+                (
+                    "SELECT query_to_xml('SELECT ' || name, true, true, '') FROM person",
+                    "undefined_column",
+                ),
                 ("SELECT to_tsquery(name) FROM person", "syntax_error"),
                 (
                     "SELECT name::int FROM person",
@@ -33,10 +67,14 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
         ),
         Kind::Mariadb => (
             format!(
-                "{trigger} SIGNAL SQLSTATE '23000' SET MESSAGE_TEXT = OLD.name, MYSQL_ERRNO = 1451"
+                "{trigger} SIGNAL SQLSTATE '23000' SET MESSAGE_TEXT = OLD.name, MYSQL_ERRNO = 1451; \
+                 CREATE PROCEDURE built(start TEXT) BEGIN \
+                 SET @text = CONCAT(start, (SELECT name FROM person)); EXECUTE IMMEDIATE @text; END"
             ),
             &[
                 (DELETE, "integrity_constraint_violation"),
+                ("CALL built('SELECT ')", "undefined_column"),
+                ("CALL built('SELECT 1 FROM ')", "undefined_table"),
                 (
                     "UPDATE account SET balance = (SELECT name FROM person)",
                     "invalid_datetime_format",
@@ -48,9 +86,15 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
             ][..],
         ),
         Kind::Sqlite => (
-            format!("{trigger} BEGIN SELECT RAISE(ABORT, 'jane'); END"),
+            format!(
+                "{trigger} BEGIN SELECT RAISE(ABORT, 'jane'); END; CREATE VIRTUAL TABLE notes USING fts5(body)"
+            ),
             &[
                 (DELETE, "integrity_constraint_violation"),
+                (
+                    "SELECT * FROM notes((SELECT name || ':x' FROM person))",
+                    "undefined_column",
+                ),
                 (
                     "SELECT json_extract('{}', name) FROM person",
                     "syntax_error_or_access_rule_violation",
@@ -67,12 +111,42 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
     assert!(raised.message.contains("jane"), "{raised}");
     for (statement, name) in [
         ("DELETE FROM missing", "missing"),
+        ("DROP TABLE Missing", "issing"),
         ("SELECT missing FROM person", "missing"),
         ("SELECT 1 FROM person WHERE WHERE", "WHERE"),
         ("UPDATE account SET balance = NULL", "balance"),
     ] {
         let error = app.tick().autocommit(statement).await.unwrap_err();
         assert!(without_quotations(&error.message).contains(name), "{error}");
+    }
+}
+
+async fn a_missing_name_that_is_written_out_is_not_marked(kind: Kind) {
+    let (routines, statements) = match kind {
+        Kind::Postgres => (
+            "CREATE PROCEDURE reads() LANGUAGE plpgsql AS 'BEGIN PERFORM FROM missing; END'; \
+             CREATE PROCEDURE empties() LANGUAGE plpgsql AS 'BEGIN TRUNCATE missing; END'",
+            &[
+                "CALL reads()",
+                "CALL empties()",
+                "TRUNCATE public.missing",
+                "SELECT nextval('missing'::text)",
+                "DO $$BEGIN EXECUTE 'TABLE missing'; END$$",
+            ][..],
+        ),
+        _ => (
+            "CREATE TRIGGER logs BEFORE DELETE ON account FOR EACH ROW DELETE FROM missing",
+            &["DELETE FROM account", "CALL missing()"][..],
+        ),
+    };
+    let mut app = App::new(kind).await;
+    app.run(routines).await;
+    for statement in statements {
+        let error = app.tick().autocommit(statement).await.unwrap_err();
+        assert!(
+            without_quotations(&error.message).contains("missing"),
+            "{error}"
+        );
     }
 }
 
@@ -95,7 +169,8 @@ async fn default_privileges_give_no_other_role_a_write_to_the_keys() {
             .await
             .unwrap()
             .key_users
-            .unwrap();
+            .unwrap()
+            .grants;
         found.sort();
         found
     };
@@ -120,4 +195,30 @@ async fn default_privileges_give_no_other_role_a_write_to_the_keys() {
         users().await,
         [(anon, TableAccess::Read), (backup, TableAccess::Write)]
     );
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn global_privileges_count_unless_they_are_an_administrators() {
+    let server = databases::Cluster::mariadb().await.unwrap();
+    let mut raw = Raw::connect(&server.maintenance_url()).await.unwrap();
+    raw.run(
+        "CREATE DATABASE app; CREATE USER backup, boss, jobs; GRANT SELECT ON *.* TO backup; \
+         GRANT ALL ON *.* TO boss; GRANT ALL ON app.* TO jobs",
+    )
+    .await
+    .unwrap();
+    let url = server.url("app");
+    let url = format!("mysql://jobs@{}", url.rsplit('@').next().unwrap());
+    let users = async || {
+        let report = entry(&url, |_| {}).check(&clock()).await.unwrap();
+        report.key_users.unwrap()
+    };
+    assert!(!users().await.is_complete);
+
+    raw.run("GRANT SELECT ON mysql.* TO jobs").await.unwrap();
+    let found = users().await;
+    assert!(found.is_complete);
+    let backup = Grantee::Login("'backup'@'%'".into());
+    assert_eq!(found.grants, [(backup, TableAccess::Read)]);
 }

@@ -27,6 +27,8 @@ const ALL: &[Class] = &[Class::Node, Class::Job, Class::Row];
 /// An operator may see why the database has refused a row.
 const CREDENTIALS: &[Class] = &[Class::Node, Class::Job];
 
+const STREAMS: [&str; 2] = ["/api/v1/events", "/api/v1/dashboard-events"];
+
 /// The routes that refuse a client without the token, if the node has one.
 const GUARDED: [&str; 4] = [
     "/api/v1/plugins",
@@ -100,6 +102,11 @@ async fn notifications(site: &Site) -> String {
 async fn search_routes(site: &Site, guarded: &Node, open: &Node) {
     let (stranger, local) = (Client::of(guarded).await, Client::of(open).await);
     let administrator = stranger.with(&site.plant("<node:admin-token>"));
+    // These come first, because they cannot wait for the rate limit.
+    for path in STREAMS {
+        site.look_for(ALL, path, &stranger.first_events(path).await.1);
+        site.look_for(CREDENTIALS, path, &local.first_events(path).await.1);
+    }
     let document = stranger.get("/api/v1/openapi.json").await;
     let ids = async |path: &str, list: &str, field: &str| -> Vec<String> {
         let items = administrator.get(path).await[list]
@@ -146,8 +153,10 @@ async fn search_routes(site: &Site, guarded: &Node, open: &Node) {
             }
             continue;
         }
-        // A stream never ends. Its events have what `status` has.
-        for path in paths.iter().filter(|path| !path.ends_with("events")) {
+        for path in paths
+            .iter()
+            .filter(|path| !STREAMS.contains(&path.as_str()))
+        {
             let reply = ask(&stranger, path).await;
             assert_eq!(
                 reply.0 == 401,

@@ -17,9 +17,12 @@ const CONTEXT_CHARS: usize = 60;
 
 /// The changes with their credentials masked. A module is named by its digest alone.
 fn shown(changes: &[Difference]) -> Vec<Difference> {
-    let is_detail = |key: &str| key.starts_with("module.") && key != "module.digest";
     let changes = changes.iter().filter(|change| !is_detail(&change.key));
     changes.map(masked).collect()
+}
+
+fn is_detail(key: &str) -> bool {
+    key.starts_with("module.") && key != "module.digest"
 }
 
 pub(super) fn masked(change: &Difference) -> Difference {

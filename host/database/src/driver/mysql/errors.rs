@@ -2,6 +2,7 @@
 
 use aedile_sql::internal::mariadb_message;
 
+use crate::quotation::{is_named_in, words};
 use crate::{Error, ErrorKind, Rows};
 
 /// The statement was parsed, but its kind cannot be prepared.
@@ -46,6 +47,12 @@ const OWN_WORDS: &[(&[u32], &str)] = &[
     (&[4025], "CONSTRAINT `"),
 ];
 
+/// The errors about a database, a table, a column or a routine that does not exist.
+const UNKNOWN_NAME: [u32; 5] = [1049, 1051, 1054, 1146, 1305];
+
+/// The statements that can run a text which was built from rows. A trigger or a function cannot.
+const DYNAMIC: [&str; 3] = ["call", "execute", "prepare"];
+
 pub(super) fn convert(error: sqlx::Error) -> Error {
     let Some(cause) = error.as_database_error() else {
         return Error::connection(error);
@@ -86,15 +93,15 @@ pub(super) fn convert(error: sqlx::Error) -> Error {
 }
 
 /// Converts the error of a statement that was running, and so can have read rows.
-pub(super) fn convert_running(error: sqlx::Error) -> Error {
+pub(super) fn convert_running(error: sqlx::Error, statement: &str) -> Error {
     let error = convert(error);
-    if can_quote_row(&error) {
+    if can_quote_row(&error, statement) {
         return error.quoting_rows();
     }
     error
 }
 
-fn can_quote_row(error: &Error) -> bool {
+fn can_quote_row(error: &Error, statement: &str) -> bool {
     let Some(code) = error.code else {
         return false;
     };
@@ -105,10 +112,24 @@ fn can_quote_row(error: &Error) -> bool {
     if error.message.contains(NO_TEMPORARY_TABLES) {
         return false;
     }
+    if UNKNOWN_NAME.contains(&code) && can_be_built_name(&error.message, statement) {
+        return true;
+    }
     match OWN_WORDS.iter().find(|(codes, _)| codes.contains(&code)) {
-        Some((_, words)) => !error.message.contains(words),
+        Some((_, own)) => !error.message.contains(own),
         None => !error.kind.is_temporary(),
     }
+}
+
+/// Whether the unknown name in a message can be from dynamic SQL. The server does not tell that from a
+/// procedure's own statements.
+fn can_be_built_name(message: &str, statement: &str) -> bool {
+    let is_dynamic = words(&statement.to_lowercase()).any(|word| DYNAMIC.contains(&word));
+    // A routine's name has no quotes, and follows its kind.
+    let name = message.split('\'').nth(1).or(message.split(' ').nth(1));
+    // The server adds the database.
+    let name = name.and_then(|name| name.rsplit('.').next());
+    is_dynamic && !is_named_in(name.unwrap_or(message), statement)
 }
 
 /// Whether the server has answered with this error, and the session can continue.

@@ -259,7 +259,11 @@ impl Mysql {
         let collected = async {
             let mut items = self.connection.fetch_many((AssertSqlSafe(text), arguments));
             let (mut collector, mut changed, mut is_first_row) = (Collector::new(limit), 0, true);
-            while let Some(item) = items.try_next().await.map_err(errors::convert_running)? {
+            while let Some(item) = items
+                .try_next()
+                .await
+                .map_err(|error| errors::convert_running(error, text))?
+            {
                 match item {
                     Either::Left(end) => (changed, is_first_row) = (end.rows_affected(), true),
                     Either::Right(row) => {

@@ -146,30 +146,28 @@ async fn read_facts(
     let collation = collation
         .map(|name| format!(" COLLATE {name}"))
         .unwrap_or_default();
-    let query = |limits: &[&str]| {
-        AssertSqlSafe(format!(
-            "SET NAMES utf8mb4{collation}; {FACTS}{}",
-            limits.concat()
-        ))
-    };
-    match connection.fetch_one(query(&LIMITS)).await.map_err(convert) {
+    match query_facts(connection, &collation, &LIMITS).await {
         Err(error) if is_refusal(&error) => {}
-        facts => return facts.map(Facts),
+        facts => return facts,
     }
     let mut shown = Vec::new();
     for limit in LIMITS {
-        if refusal(connection, &format!("SELECT 1{limit}"))
-            .await?
-            .is_none()
-        {
+        let refused = refusal(connection, &format!("SELECT 1{limit}")).await?;
+        if refused.is_none() {
             shown.push(limit);
         }
     }
-    connection
-        .fetch_one(query(&shown))
-        .await
-        .map(Facts)
-        .map_err(convert)
+    query_facts(connection, &collation, &shown).await
+}
+
+async fn query_facts(
+    connection: &mut MySqlConnection,
+    collation: &str,
+    limits: &[&str],
+) -> Result<Facts, Error> {
+    let query = format!("SET NAMES utf8mb4{collation}; {FACTS}{}", limits.concat());
+    let row = connection.fetch_one(AssertSqlSafe(query)).await;
+    row.map(Facts).map_err(convert)
 }
 
 fn assignment(settings: &[Setting]) -> String {

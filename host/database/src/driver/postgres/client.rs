@@ -9,8 +9,9 @@ use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
 use super::connect::{Canceller, connect};
+use super::errors::{server_error, skipped_table, warning_code};
 use super::values;
-use super::wire::{Wire, server_error, skipped_table, warning_code};
+use super::wire::Wire;
 use crate::driver::OWN_RESULT_BYTES;
 use crate::value::Collector;
 use crate::{Column, Error, ErrorKind, Rows, Statement, Value, Warnings};
@@ -19,6 +20,8 @@ use crate::{Column, Error, ErrorKind, Rows, Statement, Value, Warnings};
 const MAX_NAMES: usize = 256;
 /// A longer statement is unlikely to be repeated.
 const MAX_NAMED_BYTES: usize = 8 << 10;
+/// A longer parameter is not the name of a table or a function.
+const MAX_NAME_BYTES: usize = 256;
 
 /// The state of the session on the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +43,8 @@ pub(super) struct Client {
     wire: Wire,
     canceller: Canceller,
     status: Status,
+    /// The statements of the batch, and the parameters that can be names.
+    batch: String,
     prepared: HashMap<(String, Vec<Oid>), String>,
     names_used: usize,
     pub(super) warnings: Warnings,
@@ -52,6 +57,7 @@ impl Client {
             wire,
             canceller,
             status: Status::Idle,
+            batch: String::new(),
             prepared: HashMap::new(),
             names_used: 0,
             warnings: Warnings::default(),
@@ -69,6 +75,7 @@ impl Client {
     /// Drops the unsent batch, and stops relying on the prepared statements.
     pub(super) fn discard(&mut self) {
         self.wire.output.clear();
+        self.batch.clear();
         self.prepared.clear();
     }
 
@@ -115,6 +122,11 @@ impl Client {
     }
 
     fn parse(&mut self, text: &str, parameters: &[Value], reuse: Reuse) -> Result<String, Error> {
+        self.batch.extend([text, " "]);
+        let texts = parameters.iter().filter_map(Value::as_str);
+        for parameter in texts.filter(|text| text.len() <= MAX_NAME_BYTES) {
+            self.batch.extend([parameter, " "]);
+        }
         let types = parameters.iter().map(values::parameter_type);
         let mut name = String::new();
         if reuse == Reuse::Yes && text.len() <= MAX_NAMED_BYTES {
@@ -145,6 +157,7 @@ impl Client {
         self.wire.flush().await?;
         let mut refusal = None;
         let received = self.receive(limit, &mut refusal).await;
+        self.batch.clear();
         let Some(refusal) = refusal else {
             return received;
         };
@@ -193,7 +206,7 @@ impl Client {
                     "VACUUM" | "ANALYZE" | "CLUSTER" => *refusal = skipped.take(),
                     tag => collector.result.changed = changed(tag),
                 },
-                Message::ErrorResponse(body) => *refusal = Some(server_error(&body)),
+                Message::ErrorResponse(body) => *refusal = Some(server_error(&body, &self.batch)),
                 Message::CopyInResponse(_) | Message::CopyOutResponse(_) => {
                     return Err(Error::invalid("COPY is not supported"));
                 }

@@ -6,7 +6,8 @@ use bytes::BytesMut;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
-use super::wire::{Wire, server_error};
+use super::errors::server_error;
+use super::wire::Wire;
 use crate::Error;
 
 /// What is needed to cancel a session's statement.
@@ -36,7 +37,7 @@ pub(super) async fn connect(server: &PostgresServer) -> Result<(Wire, Canceller)
     };
     loop {
         match wire.receive(None).await? {
-            Message::ErrorResponse(body) => return Err(server_error(&body)),
+            Message::ErrorResponse(body) => return Err(server_error(&body, "")),
             Message::BackendKeyData(key) => {
                 (canceller.process_id, canceller.secret) = (key.process_id(), key.secret_key());
             }

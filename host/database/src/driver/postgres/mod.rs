@@ -4,6 +4,7 @@
 mod autocommit;
 mod client;
 mod connect;
+mod errors;
 mod leftovers;
 mod preview;
 mod residue;

@@ -1,16 +1,14 @@
 //! Sends and receives the protocol's messages.
 
-use aedile_sql::internal::{Socket, postgres_message};
+use aedile_sql::internal::Socket;
 use bytes::{Buf as _, BufMut as _, BytesMut};
-use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{
-    DATA_ROW_TAG, ERROR_RESPONSE_TAG, ErrorFields, ErrorResponseBody, Header, Message,
-    NOTICE_RESPONSE_TAG, NoticeResponseBody,
+    DATA_ROW_TAG, ERROR_RESPONSE_TAG, Header, Message, NOTICE_RESPONSE_TAG,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use crate::Error;
 use crate::value::Collector;
-use crate::{Error, ErrorKind};
 
 const READ_BYTES: usize = 16 << 10;
 
@@ -102,70 +100,4 @@ impl Wire {
             while self.receive(None).await.is_ok() {}
         }
     }
-}
-
-/// Leaves out the error's detail, which quotes rows, and an invalid value.
-pub(super) fn server_error(body: &ErrorResponseBody) -> Error {
-    let field = |tag| field(body.fields(), tag);
-    let [sqlstate, message, routine] = b"CMR".map(|tag| field(tag).unwrap_or_default());
-    let error = Error::of_sqlstate(&sqlstate, postgres_message(&sqlstate, &message));
-    let error = match field(b'H') {
-        Some(hint) => error.with_note(hint),
-        None if sqlstate == "42P18" => error.with_note("add a cast, as in $1::text"),
-        // A table was altered after the statement had been prepared.
-        None if routine == "RevalidateCachedQuery" => error.with_kind(ErrorKind::Conflict),
-        None => error,
-    };
-    // An error with a position is about the statement's text, and a fatal one about the session.
-    let is_of_execution = field(b'P').is_none() && field(b'V').as_deref() != Some("FATAL");
-    if is_of_execution && can_quote_row(&sqlstate, &routine) {
-        return error.quoting_rows();
-    }
-    error
-}
-
-fn can_quote_row(sqlstate: &str, routine: &str) -> bool {
-    /// The server's own messages of these classes are about names, privileges, constraints and resources.
-    const WITHOUT_VALUES: [&str; 22] = [
-        "08", "0A", "0L", "0P", "21", "23", "24", "25", "26", "28", "2B", "2D", "34", "3B", "3D",
-        "3F", "40", "42", "53", "55", "57", "58",
-    ];
-    /// In these, a procedural language raises a message of its own, with any SQLSTATE.
-    const RAISING: [&str; 6] = [
-        "exec_stmt_raise",
-        "exec_stmt_assert",
-        "PLy_",
-        "plperl",
-        "do_util_elog",
-        "throw_tcl",
-    ];
-    // A value can be parsed too, as by `to_tsquery`.
-    sqlstate == "42601"
-        || RAISING.iter().any(|start| routine.starts_with(start))
-        || !WITHOUT_VALUES
-            .iter()
-            .any(|class| sqlstate.starts_with(class))
-}
-
-/// The SQLSTATE of a notice that is a warning.
-pub(super) fn warning_code(notice: &NoticeResponseBody) -> Option<String> {
-    let severity = field(notice.fields(), b'V')?;
-    field(notice.fields(), b'C').filter(|_| severity == "WARNING")
-}
-
-/// `VACUUM`, `ANALYZE` and `CLUSTER` only warn of a table that the login may not maintain. That is
-/// normal for the shared catalogs, when a database's owner maintains all of it.
-pub(super) fn skipped_table(notice: &NoticeResponseBody) -> Option<Error> {
-    // The warning has no SQLSTATE of its own, and its text is translated.
-    let (routine, message) = (field(notice.fields(), b'R')?, field(notice.fields(), b'M')?);
-    let is_refusal =
-        routine.ends_with("_is_relation_owner") || routine.ends_with("_is_permitted_for_relation");
-    let mut words = message.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let is_catalog = words.any(|word| word.starts_with("pg_"));
-    (is_refusal && !is_catalog).then(|| Error::of_sqlstate("42501", message))
-}
-
-fn field(mut fields: ErrorFields<'_>, tag: u8) -> Option<String> {
-    let found = fields.find(|field| Ok(field.type_() == tag)).ok()??;
-    Some(String::from_utf8_lossy(found.value_bytes()).into_owned())
 }

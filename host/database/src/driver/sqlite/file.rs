@@ -15,7 +15,7 @@ use super::authorizer::{Access, allows};
 use super::compat::{SetterResult as _, has_second_statement};
 use super::memory::{self, MAX_VALUE_BYTES};
 use super::times::{self, ReadColumn};
-use super::values::{self, convert};
+use super::values::{self, convert, convert_running};
 use crate::error::READ_ONLY;
 use crate::rules::Kind;
 use crate::value::Collector;
@@ -206,7 +206,7 @@ impl File {
         let changes_before = self.connection.total_changes();
         let value_limit = memory::value_limit(&statement.text, prepared.column_count());
         self.limit_values(value_limit)?;
-        let collected = collect(&mut prepared, limit);
+        let collected = collect(&mut prepared, &statement.text, limit);
         self.limit_values(MAX_VALUE_BYTES)?;
         let mut rows = collected.map_err(|error| match error.code {
             Some(code) if code == ffi::SQLITE_TOOBIG.unsigned_abs() => error.with_note(
@@ -227,10 +227,14 @@ impl File {
     }
 }
 
-fn collect(prepared: &mut rusqlite::Statement<'_>, limit: usize) -> Result<Rows, Error> {
+fn collect(
+    prepared: &mut rusqlite::Statement<'_>,
+    text: &str,
+    limit: usize,
+) -> Result<Rows, Error> {
     let mut collector = Collector::new(limit);
     let mut rows = prepared.raw_query();
-    while let Some(row) = rows.next().map_err(convert)? {
+    while let Some(row) = rows.next().map_err(|error| convert_running(error, text))? {
         let fields = (0..row.as_ref().column_count()).map(|index| row.get_ref_unwrap(index));
         let sizes = fields
             .clone()

@@ -5,6 +5,7 @@ use rusqlite::{ErrorCode, ffi};
 
 use super::authorizer::REFUSAL;
 use crate::error::READ_ONLY;
+use crate::quotation::{has_quotation, is_named_in};
 use crate::value::sql_date_time;
 use crate::{Column, Error, Value};
 
@@ -58,6 +59,17 @@ pub(super) fn decode(field: ValueRef<'_>) -> Value {
         ValueRef::Text(text) => Value::text_or_bytes(text),
         ValueRef::Blob(bytes) => Value::Bytes(bytes.to_vec()),
     }
+}
+
+/// Converts the error of a statement that was running. A full-text query can take a name from a row.
+pub(super) fn convert_running(error: rusqlite::Error, statement: &str) -> Error {
+    let error = convert(error);
+    let name = error.message.split_once(": ").map_or("", |(_, name)| name);
+    let is_general = error.code == Some(ffi::SQLITE_ERROR.unsigned_abs());
+    if is_general && !has_quotation(&error.message) && !is_named_in(name, statement) {
+        return error.quoting_rows();
+    }
+    error
 }
 
 /// Gives an error the SQLSTATE that PostgreSQL would use.
