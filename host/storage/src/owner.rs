@@ -1,9 +1,10 @@
 //! Decides who may use what Aedile creates. The metadata and its backups are private, and what root
 //! creates goes to the owner of its directory, so that `sudo` cannot lock a service out.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{FileType, Gid, Mode, OFlags, Uid, fchmod, fchown, fstat, mkdirat, openat};
@@ -141,12 +142,28 @@ pub fn create_file(path: &Path) -> io::Result<Option<File>> {
 /// files the same owner and mode. Beside PicoMQ, which may be another user, it is not private.
 pub fn prepare_database(path: &Path, is_standalone: bool) {
     // SQLite meets the same obstacles, and reports them.
-    if let Ok(Some(file)) = create_file(path)
-        && is_standalone
-    {
-        let _ = File::open(path.with_file_name("."))
-            .and_then(|directory| make_private(directory, file));
+    let _ = prepare(path, is_standalone);
+}
+
+fn prepare(path: &Path, is_standalone: bool) -> io::Result<()> {
+    let file = match create_file(path)? {
+        Some(created) => created,
+        // Closing a database that is in use would release this process's locks on it.
+        None if is_placeholder(&path.symlink_metadata()?) => {
+            let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            File::from(rustix::fs::open(path, flags, Mode::empty())?)
+        }
+        None => return Ok(()),
+    };
+    if is_standalone {
+        make_private(File::open(path.with_file_name("."))?, file)?;
     }
+    Ok(())
+}
+
+/// Whether this is an empty file that everyone can read, as `touch` makes it.
+fn is_placeholder(file: &Metadata) -> bool {
+    file.is_file() && file.len() == 0 && file.mode() & 0o004 != 0
 }
 
 #[cfg(test)]
@@ -187,6 +204,20 @@ mod tests {
                 mode.map(Mode::from_raw_mode),
                 "{sharing:?} in {parent:?}"
             );
+        }
+    }
+
+    #[test]
+    fn an_empty_database_that_everyone_can_read_becomes_private() {
+        for (content, before, after) in
+            [("", 0o644, 0o600), ("", 0o660, 0o660), ("x", 0o644, 0o644)]
+        {
+            let directory = tempfile::tempdir().expect("a directory");
+            let path = directory.path().join("meta.db");
+            fs::write(&path, content).expect("a file");
+            fs::set_permissions(&path, Permissions::from_mode(before)).expect("its mode");
+            prepare_database(&path, true);
+            assert_eq!(path.metadata().expect("its mode").mode() & 0o777, after);
         }
     }
 
