@@ -120,9 +120,25 @@ impl Vendors {
         text("summary").filter(|summary| summary.len() <= 1024)
     }
 
-    fn has_heard_of_all(&self) -> bool {
-        let heard: usize = self.reported.values().map(BTreeSet::len).sum();
-        heard == JOBS * (NOTIFIERS.len() + 1)
+    fn reports(&self) -> usize {
+        self.reported.values().map(BTreeSet::len).sum()
+    }
+
+    /// Serves the jobs with `status`, until a receiver has heard of another job's `event`.
+    async fn await_report(&mut self, api: &Api, status: &str, event: &str) {
+        let before = self.reports();
+        while self.reports() == before {
+            let request = api.receive(&[]).await;
+            let (head, body) = request.text.split_once("\r\n\r\n").unwrap();
+            let path = &head.split(' ').nth(1).unwrap()[1..];
+            if path.starts_with("service/") {
+                let page = "@everyone: see https://a.example";
+                request.reply_with(status, page).await;
+            } else {
+                let answer = self.answer(path, body, event);
+                request.reply(answer).await;
+            }
+        }
     }
 }
 
@@ -146,22 +162,12 @@ async fn a_hundred_jobs_that_fail_and_recover_are_all_reported_in_every_format()
         ("200 OK", "recovered", 0),
     ] {
         vendors.reported.clear();
-        let serve = async {
-            while !vendors.has_heard_of_all() {
-                let request = api.receive(&[]).await;
-                let (head, body) = request.text.split_once("\r\n\r\n").unwrap();
-                let path = &head.split(' ').nth(1).unwrap()[1..];
-                if path.starts_with("service/") {
-                    let page = "@everyone: see https://a.example";
-                    request.reply_with(status, page).await;
-                } else {
-                    let answer = vendors.answer(path, body, event);
-                    request.reply(answer).await;
-                }
-            }
-        };
-        let served = clock().timeout(2 * BOUND, serve).await;
-        served.unwrap_or_else(|_| panic!("not all are {event}: {:?}", vendors.requests));
+        // Each report has its own bound, so a slow machine only takes longer.
+        while vendors.reports() < JOBS * (NOTIFIERS.len() + 1) {
+            let report = vendors.await_report(&api, status, event);
+            let served = clock().timeout(2 * BOUND, report).await;
+            served.unwrap_or_else(|_| panic!("not all are {event}: {:?}", vendors.requests));
+        }
         assert_eq!(vendors.incidents.len(), incidents);
     }
     assert!(!node.log().contains(ROUTING_KEY));

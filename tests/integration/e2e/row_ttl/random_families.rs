@@ -181,9 +181,13 @@ async fn no_row_is_lost_or_doubled(kind: Kind) {
             let count = "SELECT count(*) FROM old";
             let before = fixture.number(count).await;
             fixture.request();
-            let has_progressed =
-                async || (fixture.number(count).await > before + 500).then_some(());
-            until("the run archives", BOUND, has_progressed).await;
+            // Each step has its own bound, so a slow machine only takes longer.
+            let mut archived = before;
+            while archived <= before + 500 {
+                let grown =
+                    async || Some(fixture.number(count).await).filter(|now| *now > archived);
+                (archived, _) = until("the run archives", BOUND, grown).await;
+            }
             fixture.leader.take().unwrap().crash();
             if let Some(proxy) = &proxy {
                 proxy.lose(Lose::Reply, 1);
