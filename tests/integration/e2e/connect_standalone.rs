@@ -274,7 +274,6 @@ async fn each_connection_takes_its_login_from_the_file(kind: Kind) {
     logged(&node, "leading").await;
     rotate("second-token").await;
     site.run(0, "plugin run backup --wait=60s");
-    assert!(!node.log().contains("restarting"));
 
     // The server has no TLS.
     let demand = match kind {
@@ -286,8 +285,10 @@ async fn each_connection_takes_its_login_from_the_file(kind: Kind) {
     std::fs::write(&file, format!("{}{separator}{demand}", url.trim())).unwrap();
     raw.run(end_sessions).await.unwrap();
     logged(&node, "does not support TLS").await;
-    node.stop();
-    assert!(!node.log().contains("-token"));
+    std::fs::write(&file, url).unwrap();
+    site.run(0, "plugin run backup --wait=60s");
+    assert_eq!(node.stop(), Some(0));
+    assert!(!node.log().contains("restarting") && !node.log().contains("-token"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

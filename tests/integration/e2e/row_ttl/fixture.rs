@@ -305,7 +305,7 @@ impl Fixture {
 
     /// Waits for a request, which must end with this exit code, and returns its run's summary.
     pub(super) fn finish(&self, code: i32, request: &str) -> String {
-        let report = self.json(code, &["runs", "show", request, "--wait=15m"]);
+        let report = self.json(code, &["runs", "show", request, "--wait=3m"]);
         report["run"]["summary"].as_str().unwrap().to_owned()
     }
 
@@ -369,7 +369,7 @@ impl Fixture {
 
     /// Runs the latest job, which must fail, and returns the reason that its health gives.
     pub(super) async fn fail(&self) -> String {
-        let report = self.json(REFUSED, &["plugin", "run", &self.job(), "--wait=15m"]);
+        let report = self.json(REFUSED, &["plugin", "run", &self.job(), "--wait=3m"]);
         assert_eq!(report["request"]["state"], "failed", "{report}");
         self.until_failing().await;
         report["run"]["summary"].as_str().unwrap().to_owned()
@@ -407,7 +407,7 @@ impl Fixture {
 
     /// Approves the latest job's hold, and waits for its run to end with this exit code.
     pub(super) fn release(&self, code: i32) {
-        self.json(code, &["approve", &self.job(), "--yes", "--wait=15m"]);
+        self.json(code, &["approve", &self.job(), "--yes", "--wait=3m"]);
     }
 
     /// Deploys and runs a new job, and returns the number of rows that it reports.
