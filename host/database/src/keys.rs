@@ -293,7 +293,7 @@ pub(crate) async fn other_users(mut connection: &mut dyn Connection) -> Result<E
         Dialect::Postgres => server.key_table.clone(),
         Dialect::Mysql | Dialect::Sqlite => KEY_TABLE.to_owned(),
     };
-    other_roles(&mut connection, &table).await
+    other_roles(&mut connection, &[&table]).await
 }
 
 async fn check_creation(connection: &mut dyn Connection) -> Result<(), Error> {

@@ -49,11 +49,14 @@ pub enum TableAccess {
     Write,
 }
 
-/// The other roles that can use a table.
+/// What each role can do to one table. A role can have several entries.
+pub type Grants = Vec<(Grantee, TableAccess)>;
+
+/// The other roles that can use some tables.
 #[derive(Clone, Debug)]
 pub struct Exposure {
-    /// What each can do. A role can have several entries.
-    pub grants: Vec<(Grantee, TableAccess)>,
+    /// The grants on each table, in the order of the tables.
+    pub grants: Vec<Grants>,
     /// MariaDB and MySQL show other accounts only to a user who may read the database `mysql`.
     pub is_complete: bool,
 }
@@ -99,19 +102,31 @@ fn quoted(text: &str) -> String {
     Syntax::Postgres.encode(Literal::Text(text))
 }
 
-/// The roles that can use a table, other than the connection's own, the owner and administrators.
+/// The roles that can use these tables, other than the connection's own, the owner and administrators.
 ///
 /// # Errors
 /// A query has failed.
-pub async fn other_roles<C: Catalog>(catalog: &mut C, table: &str) -> Result<Exposure, C::Error> {
-    let (grants, is_complete) = match catalog.syntax() {
-        Syntax::Sqlite => (Vec::new(), true),
-        Syntax::Postgres => (postgres(catalog, table).await?, true),
-        Syntax::Mariadb => (
-            mariadb(catalog, table).await?,
-            lists_other_accounts(catalog).await?,
-        ),
-    };
+pub async fn other_roles<C: Catalog>(
+    catalog: &mut C,
+    tables: &[&str],
+) -> Result<Exposure, C::Error> {
+    let mut grants = Vec::new();
+    let mut is_complete = true;
+    match catalog.syntax() {
+        Syntax::Sqlite => grants.resize(tables.len(), Grants::new()),
+        Syntax::Postgres => {
+            for table in tables {
+                grants.push(postgres(catalog, table).await?);
+            }
+        }
+        Syntax::Mariadb => {
+            is_complete = lists_other_accounts(catalog).await?;
+            let own_grants = catalog.rows::<1>("SHOW GRANTS".to_owned()).await?;
+            for table in tables {
+                grants.push(mariadb(catalog, table, own_grants.as_flattened()).await?);
+            }
+        }
+    }
     Ok(Exposure {
         grants,
         is_complete,
@@ -152,10 +167,7 @@ const POSTGRES: &str = "
         CASE WHEN may_write THEN 'write' ELSE 'read' END
     FROM allowed a WHERE may_read OR may_write";
 
-async fn postgres<C: Catalog>(
-    catalog: &mut C,
-    table: &str,
-) -> Result<Vec<(Grantee, TableAccess)>, C::Error> {
+async fn postgres<C: Catalog>(catalog: &mut C, table: &str) -> Result<Grants, C::Error> {
     let query = format!(
         "WITH target AS (SELECT oid, relowner, relnamespace, relrowsecurity FROM pg_class \
          WHERE oid = to_regclass({})), {POSTGRES}",
@@ -201,7 +213,8 @@ async fn lists_other_accounts<C: Catalog>(catalog: &mut C) -> Result<bool, C::Er
 async fn mariadb<C: Catalog>(
     catalog: &mut C,
     table: &str,
-) -> Result<Vec<(Grantee, TableAccess)>, C::Error> {
+    own_grants: &[String],
+) -> Result<Grants, C::Error> {
     let query = Syntax::Mariadb.inline(MARIADB, &[Literal::HexText(table)]);
     let mut found = Vec::new();
     for [account, privilege, own] in catalog.rows(query).await? {
@@ -216,7 +229,7 @@ async fn mariadb<C: Catalog>(
             found.push((grantee, access));
         }
     }
-    if let Some(access) = granted_to_public(catalog, table).await? {
+    if let Some(access) = granted_to_public(catalog, table, own_grants).await? {
         found.push((Grantee::public(), access));
     }
     Ok(found)
@@ -226,11 +239,12 @@ async fn mariadb<C: Catalog>(
 async fn granted_to_public<C: Catalog>(
     catalog: &mut C,
     table: &str,
+    own_grants: &[String],
 ) -> Result<Option<TableAccess>, C::Error> {
     const MATCHING: &str = "SELECT DATABASE() FROM DUAL WHERE DATABASE() LIKE $1";
     let mut strongest = None;
-    for [statement] in catalog.rows("SHOW GRANTS".to_owned()).await? {
-        let Some((databases, access)) = public_grant(&statement, table) else {
+    for statement in own_grants {
+        let Some((databases, access)) = public_grant(statement, table) else {
             continue;
         };
         let query = Syntax::Mariadb.inline(MATCHING, &[Literal::HexText(databases)]);

@@ -49,7 +49,7 @@ pub use privileges::{Privilege, Privileges};
 pub mod internal {
     pub use crate::address::url_warnings;
     pub use crate::exposure::{
-        Catalog, Exposure, Grantee, TableAccess, Writers, create_protected, other_roles,
+        Catalog, Exposure, Grantee, Grants, TableAccess, Writers, create_protected, other_roles,
     };
     pub use crate::mariadb::packet::RowLimit;
     pub use crate::mariadb::session::{MysqlSession, login_warning};
@@ -59,7 +59,7 @@ pub mod internal {
     pub use crate::postgres::login::Login;
     pub use crate::postgres::named_schema;
     pub use crate::postgres::route::Route;
-    pub use crate::redact::{mariadb_message, metadata_message, postgres_message};
+    pub use crate::redact::{POSTGRES_QUOTES, mariadb_message, metadata_message, postgres_message};
     pub use crate::remedy::with_remedy;
     pub use crate::script::run_sqlite_script;
     pub use crate::secret_file::{read_secret_file, secret_line, secret_text};

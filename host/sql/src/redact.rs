@@ -15,18 +15,21 @@ const POSTGRES_SYNTAX: &str = "42601";
 /// The class of SQLSTATEs for invalid values.
 const DATA_EXCEPTION: &str = "22";
 
+/// The quotation marks of PostgreSQL's messages and their translations.
+pub const POSTGRES_QUOTES: [char; 3] = ['"', '«', '»'];
+
 /// A word with this many hexadecimal digits is taken for a row. No 64-bit number is as long.
 const ROW_DIGITS: usize = 21;
 
 /// A PostgreSQL message without the value that the server has quoted in it.
 pub fn postgres_message(sqlstate: &str, message: &str) -> String {
-    // Translations use other quotation marks.
-    const QUOTES: [char; 3] = ['"', '«', '»'];
-    let quoted = message.split_once(QUOTES);
+    let quoted = message.split_once(POSTGRES_QUOTES);
     let Some((before, rest)) = quoted.filter(|_| sqlstate.starts_with(DATA_EXCEPTION)) else {
         return message.to_owned();
     };
-    let after = rest.rsplit_once(QUOTES).map_or("", |(_, after)| after);
+    let after = rest
+        .rsplit_once(POSTGRES_QUOTES)
+        .map_or("", |(_, after)| after);
     format!("{before}\"{HIDDEN}\"{after}")
 }
 

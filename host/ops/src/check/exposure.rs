@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use aedile_log::TableState;
 use aedile_sql::Privileges;
-use aedile_sql::internal::{Exposure, Grantee, TableAccess, other_roles};
+use aedile_sql::internal::{Exposure, Grantee, Grants, TableAccess, other_roles};
 use aedile_state::internal::Mode;
 
 use super::Findings;
@@ -33,7 +33,7 @@ fn concern(grantee: &Grantee, access: TableAccess, mode: Mode) -> Concern {
 }
 
 /// Each role's strongest access to a table, unless everyone has as much.
-fn strongest(mut grants: Vec<(Grantee, TableAccess)>) -> BTreeMap<Grantee, TableAccess> {
+fn strongest(mut grants: Grants) -> BTreeMap<Grantee, TableAccess> {
     let is_everyone = |grantee: &Grantee| matches!(grantee, Grantee::Everyone(_));
     let public = grants.iter().filter(|(grantee, _)| is_everyone(grantee));
     let public = public.map(|(_, access)| *access).max();
@@ -52,23 +52,23 @@ pub(super) async fn check(
     mode: Mode,
     findings: &mut Findings,
 ) {
-    let mut tables_by_role: BTreeMap<_, Vec<&str>> = BTreeMap::new();
-    let mut is_complete = true;
-    for table in tables.iter().filter(|table| table.present) {
-        let exposure = match other_roles(role, table.name).await {
-            Ok(exposure) => exposure,
-            Err(error) => {
-                let text = format!("the privileges of other roles are unverified: {error}");
-                return findings.warn(TOPIC, text, "");
-            }
-        };
-        is_complete &= exposure.is_complete;
-        for grant in strongest(exposure.grants) {
-            tables_by_role.entry(grant).or_default().push(table.name);
+    let present = tables.iter().filter(|table| table.present);
+    let present: Vec<_> = present.map(|table| table.name).collect();
+    let exposure = match other_roles(role, &present).await {
+        Ok(exposure) => exposure,
+        Err(error) => {
+            let text = format!("the privileges of other roles are unverified: {error}");
+            return findings.warn(TOPIC, text, "");
         }
-    }
-    if !is_complete {
+    };
+    if !exposure.is_complete {
         findings.ok(TOPIC, UNLISTED);
+    }
+    let mut tables_by_role: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for (table, grants) in present.into_iter().zip(exposure.grants) {
+        for grant in strongest(grants) {
+            tables_by_role.entry(grant).or_default().push(table);
+        }
     }
     let mut groups: BTreeMap<_, BTreeSet<Grantee>> = BTreeMap::new();
     for ((grantee, access), tables) in tables_by_role {
@@ -107,7 +107,7 @@ pub(super) fn of_key_table(
         findings.ok(TOPIC, format!("{subject}: {UNLISTED}"));
     }
     let mut groups: BTreeMap<_, BTreeSet<Grantee>> = BTreeMap::new();
-    for (grantee, access) in strongest(exposure.grants) {
+    for (grantee, access) in strongest(exposure.grants.concat()) {
         // A login may be another job's, or a backup's.
         let is_login = matches!(grantee, Grantee::Login(_));
         groups

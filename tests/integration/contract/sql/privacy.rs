@@ -170,7 +170,8 @@ async fn default_privileges_give_no_other_role_a_write_to_the_keys() {
             .unwrap()
             .key_users
             .unwrap()
-            .grants;
+            .grants
+            .concat();
         found.sort();
         found
     };
@@ -220,5 +221,5 @@ async fn global_privileges_count_unless_they_are_an_administrators() {
     let found = users().await;
     assert!(found.is_complete);
     let backup = Grantee::Login("'backup'@'%'".into());
-    assert_eq!(found.grants, [(backup, TableAccess::Read)]);
+    assert_eq!(found.grants, [[(backup, TableAccess::Read)]]);
 }

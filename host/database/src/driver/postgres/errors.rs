@@ -1,6 +1,6 @@
 //! Interprets the server's errors and notices.
 
-use aedile_sql::internal::postgres_message;
+use aedile_sql::internal::{POSTGRES_QUOTES, postgres_message};
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{ErrorFields, ErrorResponseBody, NoticeResponseBody};
 
@@ -37,58 +37,86 @@ const DYNAMIC: [&str; 3] = ["EXECUTE", "OPEN", "RETURN QUERY"];
 /// How the context starts if a routine's own statement cannot be parsed.
 const ROUTINES: [&str; 2] = ["PL/pgSQL function ", "SQL function "];
 
-/// Leaves out the error's detail, which quotes rows, and an invalid value.
-/// `sent` has the statements that the error can be about, and their short parameters.
+/// The fields of an error or a notice. One that the server has omitted is empty.
+#[derive(Default)]
+struct Fields {
+    severity: String,
+    sqlstate: String,
+    message: String,
+    hint: String,
+    /// The function of the server that raised it.
+    routine: String,
+    context: String,
+    /// It points into the statement that was sent.
+    has_position: bool,
+    /// It points into another statement, which the server was parsing.
+    has_inner_position: bool,
+}
+
+impl Fields {
+    /// Leaves out the detail, which quotes rows.
+    fn read(mut received: ErrorFields<'_>) -> Self {
+        let mut fields = Self::default();
+        while let Ok(Some(field)) = received.next() {
+            let text = || String::from_utf8_lossy(field.value_bytes()).into_owned();
+            match field.type_() {
+                b'V' => fields.severity = text(),
+                b'C' => fields.sqlstate = text(),
+                b'M' => fields.message = text(),
+                b'H' => fields.hint = text(),
+                b'R' => fields.routine = text(),
+                b'W' => fields.context = text(),
+                b'P' => fields.has_position = true,
+                b'p' => fields.has_inner_position = true,
+                _ => {}
+            }
+        }
+        fields
+    }
+}
+
+/// Leaves out an invalid value. `sent` has the statements that the error can be about, and their
+/// short parameters.
 pub(super) fn server_error(body: &ErrorResponseBody, sent: &str) -> Error {
-    let field = |tag| field(body.fields(), tag);
-    let [sqlstate, message, routine] = b"CMR".map(|tag| field(tag).unwrap_or_default());
-    let error = Error::of_sqlstate(&sqlstate, postgres_message(&sqlstate, &message));
-    let error = match field(b'H') {
-        Some(hint) => error.with_note(hint),
-        None if sqlstate == "42P18" => error.with_note("add a cast, as in $1::text"),
+    let fields = Fields::read(body.fields());
+    let message = postgres_message(&fields.sqlstate, &fields.message);
+    let mut error = Error::of_sqlstate(&fields.sqlstate, message);
+    if !fields.hint.is_empty() {
+        error = error.with_note(&fields.hint);
+    } else if fields.sqlstate == "42P18" {
+        error = error.with_note("add a cast, as in $1::text");
+    } else if fields.routine == "RevalidateCachedQuery" {
         // A table was altered after the statement had been prepared.
-        None if routine == "RevalidateCachedQuery" => error.with_kind(ErrorKind::Conflict),
-        None => error,
-    };
-    if can_quote_row(body, sent) {
+        error = error.with_kind(ErrorKind::Conflict);
+    }
+    if can_quote_row(&fields, sent) {
         return error.quoting_rows();
     }
     error
 }
 
-fn can_quote_row(body: &ErrorResponseBody, sent: &str) -> bool {
-    let [
-        sqlstate,
-        message,
-        routine,
-        severity,
-        position,
-        inner_position,
-        context,
-    ] = b"CMRVPpW".map(|tag| field(body.fields(), tag).unwrap_or_default());
-    let names = quoted_parts(&message);
+fn can_quote_row(error: &Fields, sent: &str) -> bool {
+    let names = quoted_parts(&error.message);
     // Such an error is about the statement's text. With a context, it can also be about a type's name.
-    let is_of_text = !position.is_empty() && (context.is_empty() || is_named_in(&names, sent));
-    if is_of_text || severity == "FATAL" {
+    let is_of_text = error.has_position && (error.context.is_empty() || is_named_in(&names, sent));
+    if is_of_text || error.severity == "FATAL" {
         return false;
     }
-    if RAISING.iter().any(|start| routine.starts_with(start)) {
+    if RAISING.iter().any(|start| error.routine.starts_with(start)) {
         return true;
     }
-    match sqlstate.as_str() {
+    match error.sqlstate.as_str() {
         // A value can be parsed too, as by `to_tsquery`.
         "42601" => true,
-        "0A000" => SPLITTING_NAMES.contains(&routine.as_str()),
-        code if UNKNOWN_NAME.contains(&code) => {
-            !is_written_out(&names, sent, &context, !inner_position.is_empty())
-        }
+        "0A000" => SPLITTING_NAMES.contains(&error.routine.as_str()),
+        code if UNKNOWN_NAME.contains(&code) => !is_written_out(&names, sent, error),
         code => !WITHOUT_VALUES.iter().any(|class| code.starts_with(class)),
     }
 }
 
-/// Whether a statement that was sent, or the source of a routine, has these unknown names. `is_inner`
-/// means that the server was parsing a statement other than those sent.
-fn is_written_out(names: &str, sent: &str, context: &str, is_inner: bool) -> bool {
+/// Whether a statement that was sent, or the source of a routine, has these unknown names.
+fn is_written_out(names: &str, sent: &str, error: &Fields) -> bool {
+    let (context, is_inner) = (&error.context, error.has_inner_position);
     let is_of_routine = ROUTINES.iter().any(|start| context.starts_with(start));
     let is_dynamic = DYNAMIC.iter().any(|keyword| context.contains(keyword));
     if is_dynamic || (is_inner && !is_of_routine) {
@@ -99,29 +127,25 @@ fn is_written_out(names: &str, sent: &str, context: &str, is_inner: bool) -> boo
 }
 
 fn quoted_parts(message: &str) -> String {
-    // Translations use other quotation marks.
-    let parts: Vec<_> = message.split(['"', '«', '»']).skip(1).step_by(2).collect();
+    let parts: Vec<_> = message.split(POSTGRES_QUOTES).skip(1).step_by(2).collect();
     parts.join(" ")
 }
 
 /// The SQLSTATE of a notice that is a warning.
 pub(super) fn warning_code(notice: &NoticeResponseBody) -> Option<String> {
-    let severity = field(notice.fields(), b'V')?;
-    field(notice.fields(), b'C').filter(|_| severity == "WARNING")
+    let fields = Fields::read(notice.fields());
+    (fields.severity == "WARNING").then_some(fields.sqlstate)
 }
 
 /// `VACUUM`, `ANALYZE` and `CLUSTER` only warn of a table that the login may not maintain. That is
 /// normal for the shared catalogs, when a database's owner maintains all of it.
 pub(super) fn skipped_table(notice: &NoticeResponseBody) -> Option<Error> {
     // The warning has no SQLSTATE of its own, and its text is translated.
-    let (routine, message) = (field(notice.fields(), b'R')?, field(notice.fields(), b'M')?);
+    let Fields {
+        routine, message, ..
+    } = Fields::read(notice.fields());
     let is_refusal =
         routine.ends_with("_is_relation_owner") || routine.ends_with("_is_permitted_for_relation");
     let is_catalog = words(&message).any(|word| word.starts_with("pg_"));
     (is_refusal && !is_catalog).then(|| Error::of_sqlstate("42501", message))
-}
-
-fn field(mut fields: ErrorFields<'_>, tag: u8) -> Option<String> {
-    let found = fields.find(|field| Ok(field.type_() == tag)).ok()??;
-    Some(String::from_utf8_lossy(found.value_bytes()).into_owned())
 }

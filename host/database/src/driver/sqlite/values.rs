@@ -5,7 +5,7 @@ use rusqlite::{ErrorCode, ffi};
 
 use super::authorizer::REFUSAL;
 use crate::error::READ_ONLY;
-use crate::quotation::{has_quotation, is_named_in};
+use crate::quotation::is_named_in;
 use crate::value::sql_date_time;
 use crate::{Column, Error, Value};
 
@@ -61,19 +61,17 @@ pub(super) fn decode(field: ValueRef<'_>) -> Value {
     }
 }
 
-/// Converts the error of a statement that was running. A full-text query can take a name from a row.
-pub(super) fn convert_running(error: rusqlite::Error, statement: &str) -> Error {
-    let error = convert(error);
-    let name = error.message.split_once(": ").map_or("", |(_, name)| name);
-    let is_general = error.code == Some(ffi::SQLITE_ERROR.unsigned_abs());
-    if is_general && !has_quotation(&error.message) && !is_named_in(name, statement) {
-        return error.quoting_rows();
-    }
-    error
-}
-
 /// Gives an error the SQLSTATE that PostgreSQL would use.
 pub(super) fn convert(error: rusqlite::Error) -> Error {
+    interpret(error, None)
+}
+
+/// Converts the error of a statement that was running.
+pub(super) fn convert_running(error: rusqlite::Error, statement: &str) -> Error {
+    interpret(error, Some(statement))
+}
+
+fn interpret(error: rusqlite::Error, running: Option<&str>) -> Error {
     let is_of_text = matches!(error, rusqlite::Error::SqlInputError { .. });
     let (cause, message) = match error {
         rusqlite::Error::SqliteFailure(cause, message) => {
@@ -82,7 +80,31 @@ pub(super) fn convert(error: rusqlite::Error) -> Error {
         rusqlite::Error::SqlInputError { error, msg, .. } => (error, msg),
         other => return Error::of_sqlstate("42601", other.to_string()),
     };
-    let sqlstate = match cause.code {
+    let sqlstate = sqlstate(cause, &message);
+    let is_marked = !is_of_text && can_quote_row(cause, sqlstate, &message, running);
+    let error = Error {
+        code: Some(cause.extended_code.unsigned_abs()),
+        ..Error::of_sqlstate(sqlstate, message)
+    };
+    match cause.code {
+        ErrorCode::AuthorizationForStatementDenied => error.with_note(REFUSAL),
+        _ if is_marked => error.quoting_rows(),
+        _ => error,
+    }
+}
+
+fn can_quote_row(cause: ffi::Error, sqlstate: &str, message: &str, running: Option<&str>) -> bool {
+    // Functions such as `json_extract` put a bad argument in quotes.
+    let quotes_argument = sqlstate == "42000" && message.contains(['\'', '"', '[']);
+    // A full-text query can take a name from a row.
+    let name = message.split_once(": ").map_or("", |(_, name)| name);
+    let has_foreign_name = cause.extended_code == ffi::SQLITE_ERROR
+        && running.is_some_and(|statement| !is_named_in(name, statement));
+    quotes_argument || has_foreign_name || cause.extended_code == ffi::SQLITE_CONSTRAINT_TRIGGER
+}
+
+fn sqlstate(cause: ffi::Error, message: &str) -> &'static str {
+    match cause.code {
         ErrorCode::ConstraintViolation => match cause.extended_code {
             ffi::SQLITE_CONSTRAINT_NOTNULL => "23502",
             ffi::SQLITE_CONSTRAINT_FOREIGNKEY => "23503",
@@ -104,18 +126,5 @@ pub(super) fn convert(error: rusqlite::Error) -> Error {
         _ if message.starts_with("ON CONFLICT clause does not match") => "42P10",
         _ if message.ends_with("syntax error") => "42601",
         _ => "42000",
-    };
-    // Functions such as `json_extract` put a bad argument in quotes.
-    let quotes_argument = sqlstate == "42000" && !is_of_text && message.contains(['\'', '"', '[']);
-    let error = Error {
-        code: Some(cause.extended_code.unsigned_abs()),
-        ..Error::of_sqlstate(sqlstate, message)
-    };
-    match cause.code {
-        ErrorCode::AuthorizationForStatementDenied => error.with_note(REFUSAL),
-        _ if quotes_argument || cause.extended_code == ffi::SQLITE_CONSTRAINT_TRIGGER => {
-            error.quoting_rows()
-        }
-        _ => error,
     }
 }
