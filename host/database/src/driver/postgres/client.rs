@@ -9,7 +9,7 @@ use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
 use super::connect::{Canceller, connect};
-use super::errors::{server_error, skipped_table, warning_code};
+use super::errors::{Fields, server_error, skipped_table, warning_code};
 use super::values;
 use super::wire::Wire;
 use crate::driver::OWN_RESULT_BYTES;
@@ -197,10 +197,11 @@ impl Client {
                     collector.push(row.collect())?;
                 }
                 Message::NoticeResponse(body) => {
-                    if let Some(code) = warning_code(&body) {
-                        self.warnings.add(&code, 1);
+                    let notice = Fields::read(body.fields());
+                    if let Some(code) = warning_code(&notice) {
+                        self.warnings.add(code, 1);
                     }
-                    skipped = skipped.or_else(|| skipped_table(&body));
+                    skipped = skipped.or_else(|| skipped_table(&notice));
                 }
                 Message::CommandComplete(body) => match body.tag()? {
                     "VACUUM" | "ANALYZE" | "CLUSTER" => *refusal = skipped.take(),

@@ -2,7 +2,7 @@
 
 use aedile_sql::internal::{POSTGRES_QUOTES, postgres_message};
 use fallible_iterator::FallibleIterator as _;
-use postgres_protocol::message::backend::{ErrorFields, ErrorResponseBody, NoticeResponseBody};
+use postgres_protocol::message::backend::{ErrorFields, ErrorResponseBody};
 
 use crate::quotation::{is_named_in, words};
 use crate::{Error, ErrorKind};
@@ -39,7 +39,7 @@ const ROUTINES: [&str; 2] = ["PL/pgSQL function ", "SQL function "];
 
 /// The fields of an error or a notice. One that the server has omitted is empty.
 #[derive(Default)]
-struct Fields {
+pub(super) struct Fields {
     severity: String,
     sqlstate: String,
     message: String,
@@ -55,7 +55,7 @@ struct Fields {
 
 impl Fields {
     /// Leaves out the detail, which quotes rows.
-    fn read(mut received: ErrorFields<'_>) -> Self {
+    pub(super) fn read(mut received: ErrorFields<'_>) -> Self {
         let mut fields = Self::default();
         while let Ok(Some(field)) = received.next() {
             let text = || String::from_utf8_lossy(field.value_bytes()).into_owned();
@@ -132,20 +132,17 @@ fn quoted_parts(message: &str) -> String {
 }
 
 /// The SQLSTATE of a notice that is a warning.
-pub(super) fn warning_code(notice: &NoticeResponseBody) -> Option<String> {
-    let fields = Fields::read(notice.fields());
-    (fields.severity == "WARNING").then_some(fields.sqlstate)
+pub(super) fn warning_code(notice: &Fields) -> Option<&str> {
+    (notice.severity == "WARNING").then_some(&notice.sqlstate)
 }
 
 /// `VACUUM`, `ANALYZE` and `CLUSTER` only warn of a table that the login may not maintain. That is
 /// normal for the shared catalogs, when a database's owner maintains all of it.
-pub(super) fn skipped_table(notice: &NoticeResponseBody) -> Option<Error> {
+pub(super) fn skipped_table(notice: &Fields) -> Option<Error> {
     // The warning has no SQLSTATE of its own, and its text is translated.
-    let Fields {
-        routine, message, ..
-    } = Fields::read(notice.fields());
+    let (routine, message) = (&notice.routine, &notice.message);
     let is_refusal =
         routine.ends_with("_is_relation_owner") || routine.ends_with("_is_permitted_for_relation");
-    let is_catalog = words(&message).any(|word| word.starts_with("pg_"));
+    let is_catalog = words(message).any(|word| word.starts_with("pg_"));
     (is_refusal && !is_catalog).then(|| Error::of_sqlstate("42501", message))
 }
