@@ -121,13 +121,45 @@ async fn an_error_marks_what_can_come_from_a_row(kind: Kind) {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_name_that_a_routine_passes_from_a_row_to_a_function_is_marked() {
+    const QUERY: &str = "query_to_xml('SELECT ' || name, true, true, '')";
+    let mut app = App::new(Kind::Postgres).await;
+    app.run("CREATE TABLE person AS SELECT 'jane' AS name")
+        .await;
+    for (language, body) in [
+        ("sql", format!("SELECT 1; SELECT {QUERY}")),
+        ("plpgsql", format!("BEGIN RETURN {QUERY}; END")),
+        ("plpgsql", format!("BEGIN x := {QUERY}; END")),
+        ("plpgsql", format!("BEGIN PERFORM {QUERY}; END")),
+        ("plpgsql", format!("BEGIN SELECT {QUERY} INTO x; END")),
+        (
+            "plpgsql",
+            format!("BEGIN FOR x IN SELECT {QUERY} LOOP END LOOP; END"),
+        ),
+    ] {
+        app.run(&format!(
+            "CREATE OR REPLACE FUNCTION export(name text, x xml) RETURNS xml LANGUAGE {language} AS $${body}$$"
+        ))
+        .await;
+        let statement = "SELECT export(name, NULL) FROM person";
+        let error = app.tick().autocommit(statement).await.unwrap_err();
+        assert!(error.message.contains("jane"), "{body}: {error}");
+        let public = without_quotations(&error.message);
+        assert_eq!(public, "undefined_column", "{body}");
+    }
+}
+
 async fn a_missing_name_that_is_written_out_is_not_marked(kind: Kind) {
     let (routines, statements) = match kind {
         Kind::Postgres => (
             "CREATE PROCEDURE reads() LANGUAGE plpgsql AS 'BEGIN PERFORM FROM missing; END'; \
+             CREATE PROCEDURE deletes() LANGUAGE plpgsql AS 'BEGIN DELETE FROM missing; END'; \
              CREATE PROCEDURE empties() LANGUAGE plpgsql AS 'BEGIN TRUNCATE missing; END'",
             &[
                 "CALL reads()",
+                "CALL deletes()",
                 "CALL empties()",
                 "TRUNCATE public.missing",
                 "SELECT nextval('missing'::text)",

@@ -34,8 +34,14 @@ const SPLITTING_NAMES: [&str; 2] = ["RangeVarGetRelidExtended", "DeconstructQual
 /// The statements of PL/pgSQL that can run a text which was built from rows.
 const DYNAMIC: [&str; 3] = ["EXECUTE", "OPEN", "RETURN QUERY"];
 
-/// How the context starts if a routine's own statement cannot be parsed.
-const ROUTINES: [&str; 2] = ["PL/pgSQL function ", "SQL function "];
+/// How the context's first line ends if the statement that cannot be parsed is a routine's own.
+/// Anywhere else in a routine, it can be one that a function such as `query_to_xml` was given.
+const OWN_STATEMENTS: [&str; 4] = [
+    " at SQL statement",
+    " at PERFORM",
+    " during startup",
+    " during inlining",
+];
 
 /// The fields of an error or a notice. One that the server has omitted is empty.
 #[derive(Default)]
@@ -117,7 +123,8 @@ fn can_quote_row(error: &Fields, sent: &str) -> bool {
 /// Whether a statement that was sent, or the source of a routine, has these unknown names.
 fn is_written_out(names: &str, sent: &str, error: &Fields) -> bool {
     let (context, is_inner) = (&error.context, error.has_inner_position);
-    let is_of_routine = ROUTINES.iter().any(|start| context.starts_with(start));
+    let innermost = context.lines().next().unwrap_or_default();
+    let is_of_routine = OWN_STATEMENTS.iter().any(|end| innermost.ends_with(end));
     let is_dynamic = DYNAMIC.iter().any(|keyword| context.contains(keyword));
     if is_dynamic || (is_inner && !is_of_routine) {
         // A function's name has no quotes.
