@@ -100,7 +100,7 @@ bool aedile_answers(const aedile_maintenance_commands_list_answer_t *answers,
  * are AEDILE_MAINTENANCE_RUN_TRIGGER_SCHEDULE, …_REQUEST and …_PASS. */
 typedef aedile_maintenance_run_info_t aedile_run_t;
 /* Read the run that this tick belongs to. Its id can serve as an idempotency key. If the host
- * cannot make the id durable, sets `failure` and returns false. Needs Aedile 0.1.4, and no grant. */
+ * cannot make the id durable, sets `failure` and returns false. Needs no grant. */
 bool aedile_current_run(aedile_run_t *run, aedile_failure_t *failure);
 
 /* ---- the plugin's own keys ---- */

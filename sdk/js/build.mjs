@@ -15,8 +15,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { bundle, bundler, write } from './bundle.mjs';
 import { NeedsFullBuild, fingerprint, split } from './development.mjs';
 import { explain } from './explain.mjs';
-import { usesAttempt, usesCurrentRun } from './usage.mjs';
-import { CURRENT_RUN, ON_USE, RUN_ATTEMPT, cut } from './wit.mjs';
+import { cut } from './wit.mjs';
 
 const HERE = dirname(fileURLToPath(import.meta.url));
 const COMPILER = '@bytecodealliance/componentize-js';
@@ -26,8 +25,6 @@ const WITHOUT = ['http', 'fetch-event'];
 
 async function build(source, module) {
   const manifest = await readManifest();
-  if (await usesCurrentRun(source, manifest.grants)) manifest.grants.push(CURRENT_RUN);
-  if (await usesAttempt(source, manifest.grants)) manifest.grants.push(RUN_ATTEMPT);
   const bytes = await compile(manifest, async (folder) => (await bundle(source, folder, manifest.grants)) ?? resolve(source));
   await writeFile(module, bytes);
   console.log(`${module}: ${bytes.length} bytes`);
@@ -41,8 +38,6 @@ async function build(source, module) {
  */
 async function develop(file, module, directory) {
   const manifest = await readManifest();
-  // Any edit may begin to use them.
-  manifest.grants.push(...ON_USE);
   try {
     const { source, interpreter } = await split(file, manifest.grants);
     const path = join(directory, `${await fingerprint(interpreter, manifest.text, await compiler())}.interpreter`);
@@ -73,8 +68,6 @@ async function readManifest() {
   const text = await readFile('manifest.json', 'utf8');
   const { grants } = JSON.parse(text);
   if (!Array.isArray(grants)) throw new Error('manifest.json: grants must be a list');
-  const free = ON_USE.find((name) => grants.includes(name));
-  if (free) throw new Error(`manifest.json: ${free} needs no grant; remove it`);
   return { text, grants };
 }
 

@@ -8,7 +8,7 @@ import { cwd } from 'node:process';
 import { fileURLToPath } from 'node:url';
 
 import { instrument } from './instrument.mjs';
-import { ON_USE, functionsOf, grantOf } from './wit.mjs';
+import { functionsOf, grantOf } from './wit.mjs';
 
 /** @typedef {'deployment' | 'development'} Purpose */
 /** @typedef {{code: string, places: string[]}} Bundle The text, and the origin of each line. */
@@ -67,8 +67,7 @@ async function wrapped(specifier, importer, grants, purpose) {
     /** @param {string} body */
     const define = (body) => `function _${name}(...args) { ${body}; } export { _${name} as ${name} };`;
     if (lacks) {
-      const cause = ON_USE.includes(lacks) ? 'the build found no source that names' : 'the manifest does not ask for the grant';
-      const message = `'${cause} ${lacks}'`;
+      const message = `'the manifest does not ask for the grant ${lacks}'`;
       const error = `Object.assign(new Error(${message}), { missingGrant: '${lacks}', payload: { kind: 'denied', message: ${message} } })`;
       return importer === 'sdk' ? define(`throw ${error}`) : '';
     }

@@ -9,22 +9,6 @@ import { join } from 'node:path';
 
 import { GRANTS } from './grants.mjs';
 
-/** It needs no grant. The build adds it to the grants of a project that uses it. */
-export const CURRENT_RUN = 'run.current';
-/** The same, but it needs a later release. */
-export const RUN_ATTEMPT = 'run.attempt';
-export const ON_USE = [CURRENT_RUN, RUN_ATTEMPT];
-/** @type {typeof GRANTS} Others need the release of one of those, so they come and go with it. */
-const NEEDS = {
-  ...GRANTS,
-  [CURRENT_RUN]: CURRENT_RUN,
-  'run.current-trigger': CURRENT_RUN,
-  'job.random': CURRENT_RUN,
-  [RUN_ATTEMPT]: RUN_ATTEMPT,
-  'run.totals': RUN_ATTEMPT,
-  'run.pause': RUN_ATTEMPT,
-};
-
 /**
  * The grant that a function needs, if any.
  * @param {string} part
@@ -32,7 +16,7 @@ const NEEDS = {
  * @returns {string | undefined}
  */
 export function grantOf(part, name) {
-  return NEEDS[`${part}.${name}`];
+  return GRANTS[`${part}.${name}`];
 }
 
 /**
@@ -49,13 +33,13 @@ export async function functionsOf(part) {
 
 /** @param {string} part */
 function namesIn(part) {
-  const functions = Object.keys(NEEDS).filter((name) => name.startsWith(`${part}.`));
+  const functions = Object.keys(GRANTS).filter((name) => name.startsWith(`${part}.`));
   return functions.map((name) => name.slice(part.length + 1));
 }
 
 /** Write the WIT files of `from` to `into`, with what is granted. */
 export async function cut(from, into, grants) {
-  const unknown = grants.find((grant) => !Object.values(NEEDS).includes(grant));
+  const unknown = grants.find((grant) => !Object.values(GRANTS).includes(grant));
   if (unknown) throw new Error(`manifest.json: unknown grant ${unknown}`);
   await mkdir(into, { recursive: true });
   const names = (await readdir(from)).filter((name) => name.endsWith('.wit'));

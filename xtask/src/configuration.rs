@@ -162,7 +162,7 @@ fn row(page: &mut String, setting: &Setting) {
 }
 
 fn commands(setting: &Setting) -> String {
-    let commands = settings::internal::commands_with(setting);
+    let commands = settings::commands_with(setting);
     if commands.len() > MAX_COMMANDS {
         return "nearly all".to_owned();
     }

@@ -197,7 +197,6 @@ impl Page<'_> {
         match docs.contents.as_deref().map(str::trim) {
             None | Some("") => self.bare.push(item.to_owned()),
             Some(text) => {
-                let text = text.trim_end_matches("Since Aedile 0.1.0.").trim_end();
                 let _ = writeln!(self.text, "{text}\n");
             }
         }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aedile_engine::internal::functions;
-use aedile_engine::{Grant, SERVED};
+use aedile_engine::{Grant, SERVED, functions};
 
 const NOTICE: &str = "Generated from the host's function table by `make generated`; do not edit.";
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_ops::runs::request;
+use aedile_ops::runs::{RunTarget, follow_request};
 use aedile_ops::{Author, Cluster, Deploy, ErrorKind, HealthState};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -121,7 +121,18 @@ async fn a_restart_does_not_run_the_previous_configuration() {
     application.database.execute_batch(insert).expect("rows");
     // The request makes the job due as soon as a node leads.
     let (cluster, author) = (application.cluster(), Author::new("test", ""));
-    let queued = request(&cluster, JOB, &author, Duration::ZERO).await;
+    let queued = follow_request(
+        &cluster,
+        RunTarget::New {
+            plugin: JOB,
+            input: None,
+            author: &author,
+            force: false,
+        },
+        Duration::ZERO,
+        &|_| {},
+    )
+    .await;
     queued.expect("a request");
 
     let misspelt = application.start("misspelt", "365d");
@@ -130,7 +141,18 @@ async fn a_restart_does_not_run_the_previous_configuration() {
 
     let mut program = application.start("seen", "365d");
     await_success(&mut program).await;
-    let served = request(&cluster, JOB, &author, BOUND).await;
+    let served = follow_request(
+        &cluster,
+        RunTarget::New {
+            plugin: JOB,
+            input: None,
+            author: &author,
+            force: false,
+        },
+        BOUND,
+        &|_| {},
+    )
+    .await;
     served.expect("a run");
     stop(program).await;
     assert_eq!(application.sessions(), "2,4");

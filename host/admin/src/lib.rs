@@ -64,11 +64,6 @@ pub use openapi::OPENAPI;
 pub use options::{AdminError, AdminOptions, Token};
 pub use program::Program;
 pub use server::{Admin, Listener};
-pub use waiting::{Part, Waiting};
-
-/// Unstable: only for Aedile's simulator.
 #[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::simulation::{Api, record_on_this_thread};
-}
+pub use simulation::{Api, record_on_this_thread};
+pub use waiting::{Part, Waiting};

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::internal::{Condition, RowKind, RunHistory};
-use aedile_log::{Log, LogError, Records, RunRecord};
-use aedile_runtime::internal::refresh_facts;
-use aedile_runtime::{LeaseStatus, ReclaimedTotals, Status};
+use aedile_log::{Condition, Log, LogError, Records, RowKind, RunHistory, RunRecord};
+use aedile_runtime::{LeaseStatus, ReclaimedTotals, Status, refresh_facts};
 
 use crate::cluster_cache::{ClusterCache, MAX_RUNS};
 use crate::history::Point;
@@ -167,7 +165,7 @@ async fn terms(records: &Records, before: &ClusterCache) -> Result<Vec<RunRecord
 }
 
 async fn poll(app: &AppState, log: &Log) -> Result<ClusterCache, LogError> {
-    let reloads = aedile_log::internal::reloads(log);
+    let reloads = aedile_log::reloads(log);
     let before = app.clock.unix().0;
     let now = log.database_now().await?.0;
     let after = app.clock.unix().0;

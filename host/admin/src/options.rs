@@ -17,7 +17,6 @@ const MAX_TOKEN_LEN: usize = 512;
 
 /// An error in configuring or starting the admin listener.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum AdminError {
     /// The token has an invalid length or cannot be sent in an HTTP header.
     #[error(

@@ -1,6 +1,6 @@
 //! JSON bodies and error responses.
 
-use aedile_engine::internal::shorten;
+use aedile_engine::shorten;
 use aedile_log::{LogError, LogErrorKind};
 use aedile_runtime::control::{ChangeError, ControlError};
 use axum::body::Bytes;

@@ -7,9 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::internal::RunHistory;
-use aedile_log::{LogError, RunRecord};
-use aedile_ops::internal::RunSearch;
+use aedile_log::{LogError, RunHistory, RunRecord};
+use aedile_ops::runs::RunSearch;
 use aedile_runtime::Observer;
 use aedile_runtime::runs::{is_interim, name};
 use tokio::sync::Semaphore;

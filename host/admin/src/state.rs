@@ -4,9 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
-use aedile_ops::internal::{RunSearch, listed_jobs};
-use aedile_runtime::internal::{ClusterPlugin, JobHealth, cluster_plugins, known_facts};
-use aedile_runtime::{Observer, Status};
+use aedile_ops::listed_jobs;
+use aedile_ops::runs::RunSearch;
+use aedile_runtime::control::{ClusterPlugin, cluster_plugins};
+use aedile_runtime::{JobHealth, Observer, Status, known_facts};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 

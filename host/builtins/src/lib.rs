@@ -78,20 +78,14 @@ static JOBS: &[Plugin] = &[
     Plugin::job("sql", include_bytes!("../modules/sql.wasm")),
 ];
 
-/// Shared between Aedile's crates. Not a stable interface.
-#[doc(hidden)]
-pub mod internal {
-    use super::{JOBS, Plugin};
+/// The built-in jobs.
+pub fn jobs() -> &'static [Plugin] {
+    JOBS
+}
 
-    /// The built-in jobs.
-    pub fn jobs() -> &'static [Plugin] {
-        JOBS
-    }
-
-    /// Looks up a built-in job by the name in its manifest.
-    pub fn find_job(module: &str) -> Option<&'static Plugin> {
-        JOBS.iter().find(|job| job.name == module)
-    }
+/// Looks up a built-in job by the name in its manifest.
+pub fn find_job(module: &str) -> Option<&'static Plugin> {
+    JOBS.iter().find(|job| job.name == module)
 }
 
 /// Looks up a built-in plugin by name.

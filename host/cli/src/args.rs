@@ -18,9 +18,8 @@ mod wait;
 
 use clap::{Arg, ArgAction, Command, builder::ValueParser};
 
-use crate::exit;
 use crate::settings::{self as s, Setting};
-use crate::version;
+use crate::{exit, version};
 pub(crate) use tips::with_tip;
 pub(crate) use wait::resolve_bare_wait;
 
@@ -496,7 +495,7 @@ mod tests {
     #[test]
     fn every_setting_is_a_flag_of_some_command() {
         for setting in s::ALL {
-            let used = !s::internal::commands_with(setting).is_empty();
+            let used = !s::commands_with(setting).is_empty();
             assert!(used, "--{} belongs to no command", setting.name);
         }
     }

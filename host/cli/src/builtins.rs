@@ -1,8 +1,8 @@
 //! Applies the node's configuration to the built-in plugins.
 
-use aedile_builtins::internal::{find_job, jobs};
 pub(crate) use aedile_builtins::{KV_TTL, KV_TTL_NEXT};
 use aedile_builtins::{PLUGINS, Plugin, find};
+use aedile_builtins::{find_job, jobs};
 use aedile_runtime::Builtin;
 
 use crate::config::{Config, ConfigError};

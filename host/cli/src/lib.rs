@@ -21,17 +21,10 @@ mod secrets;
 pub mod settings;
 mod signals;
 #[cfg(feature = "simulation")]
-mod simulation;
+pub mod simulation;
 mod templates;
 mod traces;
 mod version;
-
-/// Unstable: only for Aedile's simulator.
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::simulation::{Process, execute};
-}
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;

@@ -65,20 +65,16 @@ pub(crate) fn heading(setting: &Setting) -> Option<&'static str> {
     row.map(|(_, heading)| *heading)
 }
 
-/// Unstable: only for Aedile's documentation generator.
-#[doc(hidden)]
-pub mod internal {
-    /// The commands that take a setting, such as `plugin deploy`.
-    pub fn commands_with(setting: &super::Setting) -> Vec<String> {
-        let root = crate::args::public();
-        let mut commands = crate::args::descendants(&root);
-        commands.retain(|(_, command)| {
-            command
-                .get_arguments()
-                .any(|arg| arg.get_id() == setting.name)
-        });
-        commands.into_iter().map(|(path, _)| path).collect()
-    }
+/// The commands that take a setting, such as `plugin deploy`.
+pub fn commands_with(setting: &Setting) -> Vec<String> {
+    let root = crate::args::public();
+    let mut commands = crate::args::descendants(&root);
+    commands.retain(|(_, command)| {
+        command
+            .get_arguments()
+            .any(|arg| arg.get_id() == setting.name)
+    });
+    commands.into_iter().map(|(path, _)| path).collect()
 }
 
 macro_rules! settings {

@@ -14,7 +14,6 @@ pub const FAULT_INJECTION: bool = match option_env!("AEDILE_FAULT_INJECTION") {
 
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Mutant {
     /// The guard allows live objects to be deleted.
     DeletesLive,

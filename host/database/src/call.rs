@@ -7,7 +7,6 @@ use crate::{Rows, Value};
 
 /// One statement and its parameters.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Statement {
     /// The SQL, with the database's own placeholders.
     pub text: String,
@@ -31,7 +30,6 @@ impl Statement {
 
 /// Who owns the keys of a tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeyScope {
     /// The cluster's durable id, of at most 255 bytes.
     pub cluster: String,
@@ -57,7 +55,6 @@ impl KeyScope {
 
 /// Identifies a transaction that must commit at most once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Key {
     /// Its owner.
     pub scope: Arc<KeyScope>,
@@ -77,7 +74,6 @@ impl Key {
 
 /// A function of the `sql` interface.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Call {
     /// Reads, in the open transaction or else read-only.
     Query(Statement),
@@ -95,7 +91,6 @@ pub enum Call {
 
 /// The limits of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Budget {
     /// How long it may take. That of the call which connects is also the server's limit for each
     /// statement.
@@ -110,8 +105,7 @@ impl Budget {
         Self { time, result_bytes }
     }
 
-    /// What is left once `elapsed` has passed. Not a stable interface.
-    #[doc(hidden)]
+    /// What is left once `elapsed` has passed.
     #[must_use]
     pub fn after(self, elapsed: Duration) -> Self {
         let time = self.time.saturating_sub(elapsed);
@@ -121,7 +115,6 @@ impl Budget {
 
 /// The result of a successful call.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Reply {
     /// The result of a statement.
     Rows(Rows),
@@ -140,7 +133,6 @@ pub enum Reply {
 
 /// Where a reply comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Origin {
     /// A live session would give the same.
     Real,
@@ -150,7 +142,6 @@ pub enum Origin {
 
 /// A reply and its origin.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Answer {
     /// The reply.
     pub reply: Reply,

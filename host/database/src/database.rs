@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::DatabaseUrl;
-use aedile_sql::internal::{Exposure, login_warning};
+use aedile_sql::{DatabaseUrl, Exposure, login_warning};
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -39,7 +38,6 @@ impl UrlSource for DatabaseUrl {
 
 /// A database that plugins may use. Clones share the limit on connections, and the spare ones.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Database {
     source: Arc<dyn UrlSource>,
     pub(crate) options: Options,
@@ -52,7 +50,6 @@ pub struct Database {
 
 /// What [`Database::check`] has found.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Report {
     /// The database's dialect.
     pub dialect: Dialect,
@@ -149,8 +146,7 @@ impl Database {
         &self.options
     }
 
-    /// Keeps the present connections from serving another tick. Not a stable interface.
-    #[doc(hidden)]
+    /// Keeps the present connections from serving another tick.
     pub fn retire_connections(&self) {
         self.spares.retire();
         self.second_pool.1.retire();

@@ -4,7 +4,6 @@ use std::fmt::Display;
 
 /// The cause of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ErrorKind {
     /// A statement, parameter or key, or the order of the calls, was refused before it was sent.
     InvalidArgument,
@@ -63,7 +62,6 @@ pub(crate) const IN_XA_TRANSACTION: &str = "XAE07";
 /// the host must not log it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct Error {
     /// The cause.
     pub kind: ErrorKind,
@@ -106,7 +104,7 @@ impl Error {
     }
 
     pub(crate) fn connection(cause: impl Display) -> Self {
-        let cause = aedile_sql::internal::with_remedy(cause);
+        let cause = aedile_sql::with_remedy(cause);
         Self::of_sqlstate("08006", format!("the connection failed: {cause}"))
     }
 

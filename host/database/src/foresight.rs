@@ -10,7 +10,6 @@ use crate::{Dialect, Error, ReplacedLimit};
 
 /// Something that an operator should know before a job runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remark {
     /// The session has a looser limit than the login.
     ReplacedLimit(ReplacedLimit),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_sql::internal::{Exposure, Writers, create_protected, other_roles};
+use aedile_sql::{Exposure, Writers, create_protected, other_roles};
 
 use crate::driver::{Begin, Connection, KEY_TABLE, Server};
 use crate::rules::Kind;

@@ -9,7 +9,6 @@ use crate::Options;
 
 /// A limit of the login that the entry or the job loosens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReplacedLimit {
     /// The server's name for it.
     pub setting: &'static str,

@@ -14,7 +14,6 @@ use crate::{Dialect, Error, ErrorKind, Options, Statement, Value};
 
 /// Where the cluster keeps its metadata.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Metadata {
     url: Option<DatabaseUrl>,
     location: Arc<OnceLock<Location>>,

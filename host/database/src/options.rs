@@ -9,7 +9,6 @@ const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A family of databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Dialect {
     /// PostgreSQL.
     Postgres,
@@ -56,7 +55,6 @@ impl Dialect {
 
 /// Whether a login that can write the cluster's metadata is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Trust {
     /// It is refused.
     Restricted,
@@ -66,7 +64,6 @@ pub enum Trust {
 
 /// For how long a pooler in front of PostgreSQL, if there is one, assigns a server connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PoolMode {
     /// For one transaction, so the session can have no state.
     Transaction,
@@ -76,7 +73,6 @@ pub enum PoolMode {
 
 /// The settings of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Options {
     /// Whether the login may be an administrator of the cluster.
     pub trust: Trust,

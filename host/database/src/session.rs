@@ -44,7 +44,6 @@ enum Target {
 }
 
 /// One tick's use of one database. It connects on demand, and must be [closed](Self::close).
-#[non_exhaustive]
 pub struct Session {
     target: Target,
     transaction: Transaction,
@@ -166,8 +165,7 @@ impl Session {
     }
 
     /// Like [`Self::close`], but keeps a sound connection for another tick if it can be reset, which
-    /// takes up to another second. Not a stable interface.
-    #[doc(hidden)]
+    /// takes up to another second.
     pub async fn release(self) -> Option<Keeper> {
         match (self.target, self.transaction) {
             (Target::Live(link), Transaction::None) => link.release().await,

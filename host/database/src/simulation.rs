@@ -12,7 +12,6 @@ use crate::{Column, Dialect, Error, Rows, Statement};
 
 /// What a connection sends. A transaction begins with its first statement.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Request {
     /// Runs a statement.
     Run(Statement),
@@ -26,7 +25,6 @@ pub enum Request {
 
 /// Why a request has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Failure {
     /// The request or its reply was lost with the connection.
     Disconnected,

@@ -132,11 +132,9 @@ impl Spares {
     }
 }
 
-/// Ends a spare connection unless a session takes it in time. Not a stable interface.
-#[doc(hidden)]
+/// Ends a spare connection unless a session takes it in time.
 #[derive(Debug)]
 #[must_use = "the connection stays open until the keeper has run"]
-#[non_exhaustive]
 pub struct Keeper {
     spares: Spares,
     clock: SharedClock,

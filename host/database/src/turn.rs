@@ -15,7 +15,6 @@ enum Place {
 
 /// A place in the queue for a connection, and then the right to hold one. Turns are granted in the
 /// order in which they were first awaited, and keep their place between waits.
-#[non_exhaustive]
 pub struct Turn {
     pool: Arc<Semaphore>,
     place: Place,

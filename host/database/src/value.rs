@@ -11,7 +11,6 @@ const ROW_BYTES: usize = 8;
 
 /// A parameter or a field, in the formats of `wit/sql.wit`.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Value {
     /// `NULL`.
     Null,
@@ -155,7 +154,6 @@ pub(crate) fn normalize(parameters: &mut [Value], dialect: Dialect) -> Result<()
 
 /// A column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Column {
     /// Its name.
     pub name: String,
@@ -174,7 +172,6 @@ impl Column {
 
 /// The complete result of a statement.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Rows {
     /// The columns.
     pub columns: Vec<Column>,

@@ -8,7 +8,6 @@ const MAX_CODES: usize = 10;
 
 /// The warnings about a session's statements.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Warnings {
     total: u64,
     by_code: BTreeMap<String, u64>,

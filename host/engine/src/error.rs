@@ -8,7 +8,6 @@ use crate::options::OptionsError;
 
 /// An error creating an [`Engine`](crate::Engine).
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum EngineError {
     /// An option is out of its range.
     #[error(transparent)]
@@ -23,7 +22,6 @@ pub enum EngineError {
 
 /// The reason a module was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LoadError {
     /// The input is not a Wasm binary.
     #[error("not a Wasm module or component: {found}")]

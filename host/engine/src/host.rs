@@ -1,4 +1,4 @@
-//! The interface that an embedder implements to serve host calls.
+//! The interface through which the runtime serves host calls.
 
 use std::any::Any;
 use std::time::Duration;
@@ -6,18 +6,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::sql::{SqlReply, SqlRequest};
+use crate::waited::WaitedTime;
 use crate::wit::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level,
     Mark, NewRecord, Node, NodeStatus, Object, Put, ReadableStream, ReclaimedParts, RecordPage,
-    Request, Reservation, Response, RunInfo, RunTotals, RunTrigger, SqlError, SqlErrorKind, Stored,
-    Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
+    Request, Reservation, Response, RunInfo, RunTotals, RunTrigger, SqlError, Stored, Stream,
+    StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep,
     Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
 
 /// A host call failure that ends the tick instead of being returned to the plugin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Fatal {
     /// The term is over; the tick ends with [`TickEnd::LeaseLost`](crate::TickEnd::LeaseLost).
     #[error("the lease was lost")]
@@ -62,11 +62,6 @@ impl From<HostError> for CallError {
     }
 }
 
-fn unsupported<T>(function: &str) -> Result<T, CallError> {
-    let message = format!("this host does not implement `{function}`");
-    Err(CallError::new(ErrorKind::Unsupported, message))
-}
-
 /// One tick's access to the state, the log and the store.
 ///
 /// Each method implements the function of the same name in `wit/`. The engine checks
@@ -78,8 +73,6 @@ fn unsupported<T>(function: &str) -> Result<T, CallError> {
 /// may wait. If the term ends during such a call, the engine still awaits it for up to
 /// [`Limits::grace`](crate::Limits::grace), so a host that works in batches must check its
 /// authority before each batch.
-///
-/// Unless they say otherwise, the provided methods fail with [`ErrorKind::Unsupported`].
 ///
 /// The host is returned in [`Tick::host`](crate::Tick::host) and can be downcast through
 /// [`Any`].
@@ -179,10 +172,7 @@ pub trait Host: Any + Send {
         &mut self,
         after: Option<u64>,
         limit: usize,
-    ) -> Result<Vec<StreamUsage>, CallError> {
-        let _ = (after, limit);
-        unsupported("streams.usage")
-    }
+    ) -> Result<Vec<StreamUsage>, CallError>;
 
     /// `streams.extents`.
     fn stream_extents(
@@ -190,33 +180,17 @@ pub trait Host: Any + Send {
         id: u64,
         after: Option<u64>,
         limit: usize,
-    ) -> Result<Vec<Extent>, CallError> {
-        let _ = (id, after, limit);
-        unsupported("streams.extents")
-    }
+    ) -> Result<Vec<Extent>, CallError>;
 
     /// `streams.delete`.
-    async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>> {
-        let _ = names;
-        Ok(unsupported("streams.delete"))
-    }
+    async fn delete_named_streams(&mut self, names: Vec<String>) -> Reply<Vec<Answer>>;
 
     /// `bucket.put`.
-    async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()> {
-        let _ = (key, contents);
-        Ok(unsupported("bucket.put"))
-    }
+    async fn bucket_put(&mut self, key: String, contents: Vec<u8>) -> Reply<()>;
 
     /// `bucket.get`.
-    async fn bucket_get(
-        &mut self,
-        key: String,
-        offset: u64,
-        length: u32,
-    ) -> Reply<Option<Vec<u8>>> {
-        let _ = (key, offset, length);
-        Ok(unsupported("bucket.get"))
-    }
+    async fn bucket_get(&mut self, key: String, offset: u64, length: u32)
+    -> Reply<Option<Vec<u8>>>;
 
     /// `bucket.entries`.
     async fn bucket_entries(
@@ -224,22 +198,13 @@ pub trait Host: Any + Send {
         prefix: String,
         after: Option<String>,
         limit: usize,
-    ) -> Reply<Vec<BucketEntry>> {
-        let _ = (prefix, after, limit);
-        Ok(unsupported("bucket.entries"))
-    }
+    ) -> Reply<Vec<BucketEntry>>;
 
     /// `bucket.delete`.
-    async fn bucket_delete(&mut self, key: String) -> Reply<()> {
-        let _ = key;
-        Ok(unsupported("bucket.delete"))
-    }
+    async fn bucket_delete(&mut self, key: String) -> Reply<()>;
 
     /// `bucket.copy`.
-    async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()> {
-        let _ = (source, target);
-        Ok(unsupported("bucket.copy"))
-    }
+    async fn bucket_copy(&mut self, source: String, target: String) -> Reply<()>;
 
     /// `bucket.copy-object`. The host must stop after `max_objects` copies, or once
     /// `within` has elapsed.
@@ -249,153 +214,82 @@ pub trait Host: Any + Send {
         folder: String,
         max_objects: u64,
         within: Duration,
-    ) -> Reply<Copied> {
-        let _ = (id, folder, max_objects, within);
-        Ok(unsupported("bucket.copy-object"))
-    }
+    ) -> Reply<Copied>;
 
     /// `http.send`. The timeout is nonzero and ends before the tick does. The host must
     /// stop reading a response at `max_bytes`.
-    async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response> {
-        let _ = (request, max_bytes);
-        Ok(unsupported("http.send"))
-    }
+    async fn http_send(&mut self, request: Request, max_bytes: usize) -> Reply<Response>;
 
     /// `http.exchange`, under the rules of [`Host::http_send`]. `max_bytes` also limits a
-    /// decompressed body. By default, it calls that method and ignores the options.
+    /// decompressed body.
     async fn http_exchange(
         &mut self,
         request: Request,
         options: HttpOptions,
         max_bytes: usize,
-    ) -> Reply<Exchanged> {
-        let _ = options;
-        let reply = self.http_send(request, max_bytes).await?;
-        Ok(reply.map(|response| Exchanged {
-            response,
-            redirected_to: Vec::new(),
-        }))
-    }
+    ) -> Reply<Exchanged>;
 
     /// `secrets.get`. To have the value masked, also return it from [`Host::take_secrets_to_mask`].
-    async fn secret(&mut self, name: String) -> Reply<String> {
-        let _ = name;
-        Ok(unsupported("secrets.get"))
-    }
+    async fn secret(&mut self, name: String) -> Reply<String>;
 
     /// Values to mask in the tick's log, outcome and metrics from now on. The engine asks when the
-    /// tick starts and after each [`Host::secret`]. By default, there are none.
-    fn take_secrets_to_mask(&mut self) -> Vec<String> {
-        Vec::new()
-    }
+    /// tick starts and after each [`Host::secret`].
+    fn take_secrets_to_mask(&mut self) -> Vec<String>;
 
     /// The key of the tick's `wasi:random` generators. Without one, they derive from the tick's seed.
-    fn random_key(&mut self) -> Option<[u8; 32]> {
-        None
-    }
+    fn random_key(&mut self) -> Option<[u8; 32]>;
 
-    /// The time for which the host has kept the tick waiting. Not a stable interface.
-    #[doc(hidden)]
-    fn waited_time(&mut self) -> crate::waited::WaitedTime {
-        crate::waited::WaitedTime::default()
-    }
+    /// The time for which the host has kept the tick waiting.
+    fn waited_time(&mut self) -> WaitedTime;
 
     /// `health.jobs`.
-    async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>> {
-        let _ = (after, limit);
-        Ok(unsupported("health.jobs"))
-    }
+    async fn health_jobs(&mut self, after: Option<String>, limit: usize) -> Reply<Vec<JobHealth>>;
 
     /// `uploads.scan`. `limit` is from 1 to 1000.
-    async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage> {
-        let _ = (cursor, limit);
-        Ok(unsupported("uploads.scan"))
-    }
+    async fn scan_uploads(&mut self, cursor: Option<String>, limit: usize) -> Reply<UploadPage>;
 
     /// `uploads.abort`.
-    async fn abort_uploads(&mut self, items: Vec<Upload>) -> Reply<Vec<Answer>> {
-        let _ = items;
-        Ok(unsupported("uploads.abort"))
-    }
+    async fn abort_uploads(&mut self, items: Vec<Upload>) -> Reply<Vec<Answer>>;
 
     /// `versions.scan`. `limit` is from 1 to 1000.
-    async fn scan_versions(&mut self, cursor: Option<String>, limit: usize) -> Reply<VersionPage> {
-        let _ = (cursor, limit);
-        Ok(unsupported("versions.scan"))
-    }
+    async fn scan_versions(&mut self, cursor: Option<String>, limit: usize) -> Reply<VersionPage>;
 
     /// `versions.purge`.
-    async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>> {
-        let _ = items;
-        Ok(unsupported("versions.purge"))
-    }
+    async fn purge_versions(&mut self, items: Vec<Version>) -> Reply<Vec<Answer>>;
 
     /// `backup.write`.
-    async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive> {
-        let _ = snapshot;
-        Ok(unsupported("backup.write"))
-    }
+    async fn write_backup(&mut self, snapshot: bool) -> Reply<Archive>;
 
     /// `backup.prune`.
-    async fn prune_backups(&mut self, keep: Duration) -> Reply<u32> {
-        let _ = keep;
-        Ok(unsupported("backup.prune"))
-    }
+    async fn prune_backups(&mut self, keep: Duration) -> Reply<u32>;
 
     /// `run.input`.
-    fn run_input(&mut self) -> Option<String> {
-        None
-    }
+    fn run_input(&mut self) -> Option<String>;
 
     /// `run.current`. The id must be durable before it is first returned.
-    async fn current_run(&mut self) -> Reply<RunInfo> {
-        Ok(unsupported("run.current"))
-    }
+    async fn current_run(&mut self) -> Reply<RunInfo>;
 
-    /// `run.current-trigger`. By default, every run is scheduled.
-    fn current_trigger(&mut self) -> RunTrigger {
-        RunTrigger::Schedule
-    }
+    /// `run.current-trigger`.
+    fn current_trigger(&mut self) -> RunTrigger;
 
-    /// `run.attempt`. By default, every attempt is the first.
-    fn current_attempt(&mut self) -> AttemptInfo {
-        AttemptInfo {
-            is_idempotent: false,
-            retry: None,
-            has_earlier_effects: false,
-            has_sent: false,
-            is_stopping: false,
-        }
-    }
+    /// `run.attempt`.
+    fn current_attempt(&mut self) -> AttemptInfo;
 
-    /// `run.totals`. By default, every tick is its run's first.
-    fn run_totals(&mut self) -> RunTotals {
-        RunTotals {
-            done: 0,
-            failed: 0,
-            changed_rows: 0,
-            at_least: false,
-        }
-    }
+    /// `run.totals`.
+    fn run_totals(&mut self) -> RunTotals;
 
-    /// `run.pause`, with a sanitised reason. By default, the tick's report alone decides what follows.
-    fn pause(&mut self, _reason: &str) {}
+    /// `run.pause`, with a sanitised reason.
+    fn pause(&mut self, reason: &str);
 
     /// `streams.readable`.
     fn readable_streams(
         &mut self,
         after: Option<u64>,
         limit: usize,
-    ) -> Result<Vec<ReadableStream>, CallError> {
-        let _ = (after, limit);
-        unsupported("streams.readable")
-    }
+    ) -> Result<Vec<ReadableStream>, CallError>;
 
     /// `streams.delete-at`.
-    async fn delete_named_at(&mut self, name: String, ends: Vec<StreamEnd>) -> Reply<Answer> {
-        let _ = (name, ends);
-        Ok(unsupported("streams.delete-at"))
-    }
+    async fn delete_named_at(&mut self, name: String, ends: Vec<StreamEnd>) -> Reply<Answer>;
 
     /// `bucket.compose`. The host must stop once `within` has elapsed.
     async fn bucket_compose(
@@ -403,10 +297,7 @@ pub trait Host: Any + Send {
         sources: Vec<String>,
         target: String,
         within: Duration,
-    ) -> Reply<u64> {
-        let _ = (sources, target, within);
-        Ok(unsupported("bucket.compose"))
-    }
+    ) -> Reply<u64>;
 
     /// `records.read`. The page must not be larger than `max_bytes`.
     async fn read_records(
@@ -415,16 +306,10 @@ pub trait Host: Any + Send {
         offset: u64,
         limit: usize,
         max_bytes: usize,
-    ) -> Reply<RecordPage> {
-        let _ = (id, offset, limit, max_bytes);
-        Ok(unsupported("records.read"))
-    }
+    ) -> Reply<RecordPage>;
 
     /// `records.create`.
-    async fn create_stream(&mut self, name: String, content_type: String) -> Reply<u64> {
-        let _ = (name, content_type);
-        Ok(unsupported("records.create"))
-    }
+    async fn create_stream(&mut self, name: String, content_type: String) -> Reply<u64>;
 
     /// `records.append`. The batch is within the limits, and is not empty.
     async fn append_records(
@@ -432,39 +317,24 @@ pub trait Host: Any + Send {
         id: u64,
         offset: u64,
         items: Vec<NewRecord>,
-    ) -> Result<Result<u64, AppendError>, Fatal> {
-        let _ = (id, offset, items);
-        Ok(unsupported("records.append").map_err(AppendError::Failed))
-    }
+    ) -> Result<Result<u64, AppendError>, Fatal>;
 
     /// `streams.describe`.
-    fn describe_stream(&mut self, name: &str) -> Result<Option<StreamDescription>, CallError> {
-        let _ = name;
-        unsupported("streams.describe")
-    }
+    fn describe_stream(&mut self, name: &str) -> Result<Option<StreamDescription>, CallError>;
 
     /// `nodes.status`.
     fn node_status(
         &mut self,
         after: Option<i32>,
         limit: usize,
-    ) -> Result<Vec<NodeStatus>, CallError> {
-        let _ = (after, limit);
-        unsupported("nodes.status")
-    }
+    ) -> Result<Vec<NodeStatus>, CallError>;
 
     /// `storage.reclaim-parts`.
-    async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts> {
-        Ok(unsupported("storage.reclaim-parts"))
-    }
+    async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts>;
 
-    /// Every function of `sql`. By default, no database is listed.
+    /// Every function of `sql`.
     ///
     /// A statement may hold an application's locks, so this call gets no grace period: it is dropped
     /// as soon as its tick must end. The host must then cancel the statement.
-    async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
-        let _ = request;
-        let message = "this host does not implement `sql`";
-        Ok(Err(SqlError::new(SqlErrorKind::UnlistedDatabase, message)))
-    }
+    async fn sql(&mut self, request: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal>;
 }

@@ -73,25 +73,33 @@ mod sql;
 mod text;
 mod tick;
 mod ticker;
+mod upgrade;
 pub mod value;
 mod waited;
 
 pub use bindings::wit;
 pub use compile::CompileOptions;
 pub use engine::Engine;
+#[cfg(feature = "simulation")]
+pub use engine::route;
 pub use error::{EngineError, LoadError};
-pub use grant::{Grant, Grants, UnknownGrant};
+pub use grant::{Grant, Grants, UnknownGrant, can_act_on_age, functions, has_effects};
 pub use host::{Call, Fatal, Host, Reply};
 pub use limits::{LimitName, Limits, LimitsError};
 pub use load::{Inspection, Kind};
-pub use manifest::{Declarations, MANIFEST_SECTION, Manifest, ManifestError, Schedule};
+pub use manifest::{
+    Declarations, MANIFEST_SECTION, Manifest, ManifestError, Schedule, check_deployable,
+};
+pub use mask::overwrite_secrets;
 pub use options::{EngineOptions, OptionsError};
 pub use plugin::Plugin;
+pub use shorten::shorten;
 pub use sql::{SqlCall, SqlReply, SqlRequest};
+pub use text::{rewrite_strings, sanitize_to};
 pub use tick::{Control, Metrics, Tick, TickEnd, TickInput, Usage};
+pub use waited::WaitedTime;
 
-/// The compiler's child process, for the `aedile` executable. Not a stable interface.
-#[doc(hidden)]
+/// The compiler's child process, for the `aedile` executable.
 pub mod compiler_process {
     pub use crate::compile::child::{COMMAND, serve};
 }
@@ -102,16 +110,3 @@ pub const TRACES: &str = "traces";
 
 /// The version of the `aedile:maintenance` package that this host supports.
 pub const SERVED: &str = "aedile:maintenance@0.1.0";
-
-/// Shared between Aedile's crates. Not a stable interface.
-#[doc(hidden)]
-pub mod internal {
-    #[cfg(feature = "simulation")]
-    pub use crate::engine::route;
-    pub use crate::grant::{can_act_on_age, functions, has_effects};
-    pub use crate::manifest::check_deployable;
-    pub use crate::mask::overwrite_secrets;
-    pub use crate::shorten::shorten;
-    pub use crate::text::{rewrite_strings, sanitize_to};
-    pub use crate::waited::WaitedTime;
-}

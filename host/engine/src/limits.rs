@@ -134,7 +134,6 @@ impl Limits {
 
 /// Which limit a tick exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum LimitName {
     /// [`Limits::memory`].
     Memory,

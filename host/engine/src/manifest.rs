@@ -13,21 +13,6 @@ pub const MANIFEST_SECTION: &str = "aedile:manifest";
 /// Longest manifest, in bytes.
 const MAX_BYTES: usize = 256 << 10;
 
-/// PicoMQ's maintenance jobs. Their stored modules from before Aedile 0.2.0 lack `idempotent`.
-const MAINTENANCE: [&str; 11] = [
-    "backup",
-    "cleaner",
-    "expiry",
-    "kv-ttl",
-    "multipart",
-    "orphans",
-    "parts",
-    "retention",
-    "scrub",
-    "trimmed",
-    "versions",
-];
-
 /// A plugin's metadata, stored as JSON in the custom section [`MANIFEST_SECTION`].
 /// `plugins/README.md` describes the fields.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,7 +35,6 @@ pub struct Manifest {
 /// The fields of a manifest that say how the host must treat the plugin. They are apart from
 /// [`Manifest`] because that struct is exhaustive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Declarations {
     /// The newest format of its stored state that the plugin knows.
     pub state_version: u32,
@@ -60,25 +44,6 @@ pub struct Declarations {
     pub shared_lease: bool,
     /// Whether a second run, or a repeated tick, does no harm.
     pub idempotent: bool,
-}
-
-impl Declarations {
-    /// The defaults for a manifest with this name and these grants. Modules that predate a field may
-    /// still be deployed.
-    pub fn implied_by(name: &str, grants: &[Grant]) -> Self {
-        let acts_outside =
-            grants.contains(&Grant::SQL_EXECUTE) || grants.contains(&Grant::HTTP_SEND);
-        let mut implied = Self {
-            idempotent: MAINTENANCE.contains(&name) && !acts_outside,
-            ..Self::default()
-        };
-        match name {
-            "cleaner" | "expiry" => implied.shared_lease = true,
-            "scrub" => implied.audit_gauges = vec!["missing".to_owned(), "wrong_size".to_owned()],
-            _ => {}
-        }
-        implied
-    }
 }
 
 /// A plugin's default schedule.
@@ -92,7 +57,6 @@ pub struct Schedule {
 
 /// An error reading a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ManifestError {
     /// The module has no manifest.
     #[error(

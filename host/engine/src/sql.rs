@@ -6,7 +6,6 @@ use crate::wit::{SqlError, SqlErrorKind, SqlResultSet, SqlStart, SqlValue};
 
 /// A call on a database, with its limits.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct SqlRequest {
     /// The database's name, as the plugin gave it.
     pub database: String,
@@ -20,7 +19,6 @@ pub struct SqlRequest {
 
 /// A function of `sql`.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum SqlCall {
     /// `sql.dialect`.
     Dialect,
@@ -55,7 +53,6 @@ impl SqlCall {
 
 /// The result of a successful call. One that does not fit its call ends the tick with a host error.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum SqlReply {
     /// That of `dialect`.
     Dialect(String),

@@ -9,7 +9,6 @@ use aedile_clock::SharedClock;
 /// The time for which the host has kept a tick waiting. Up to one wall limit of it is not charged to
 /// that limit. Clones share it.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct WaitedTime(Arc<AtomicU64>);
 
 impl WaitedTime {

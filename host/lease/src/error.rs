@@ -8,7 +8,6 @@ use thiserror::Error;
 ///
 /// A running keeper reports failures through [`crate::Leadership`] instead.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum LeaseError {
     /// The database URL has an unsupported format.
     #[error("the database URL {url} cannot be used: {reason}")]

@@ -71,8 +71,7 @@ mod url;
 pub mod simulation {
     pub use crate::keeper::simulated::start;
     pub use crate::store::simulated::{Database, Failure};
-    #[doc(hidden)]
-    pub use crate::store::simulated_server as internal;
+    pub use crate::store::simulated_server as server;
 }
 
 pub use authority::Authority;
@@ -83,7 +82,3 @@ pub use keeper::{Keeper, LeaseGroup};
 pub use leadership::{Leadership, Seen, Term};
 pub use options::{LeaseName, LeaseOptions};
 pub use store::reserving::RESERVATION;
-
-// Released names, kept for compatibility.
-#[doc(no_inline)]
-pub use LeaseGroup as Bundle;

@@ -13,7 +13,6 @@ const ACTIVITY: &str = "activity";
 
 /// Identifies a heartbeat whose activity can be replaced.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ActivityLink(NodeRecord);
 
 impl ActivityLink {

@@ -5,8 +5,7 @@
 //! applied row and the rows after it in one statement.
 
 use aedile_clock::{BootInstant, UnixMillis, Workers};
-use aedile_state::State;
-use aedile_state::internal::STANDALONE_KEY;
+use aedile_state::{STANDALONE_KEY, State};
 
 use crate::appender::Observation;
 use crate::excerpt::Excerpt;
@@ -17,9 +16,8 @@ use crate::snapshot_reads::SnapshotReads;
 use crate::snapshots::Backlog;
 use crate::speculative::{self, SpeculativeApply};
 use crate::store::{Anchor, Fetch, Fingerprint, Row, SqlBackend};
-use crate::verification;
 use crate::view::{Answer, LogHealth, View};
-use crate::{DialectOptions, LogError, LogOptions, Verification};
+use crate::{DialectOptions, LogError, LogOptions, Verification, verification};
 
 /// How many commands are applied before yielding to other tasks.
 const YIELD_AFTER: usize = 256;

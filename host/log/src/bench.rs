@@ -13,10 +13,6 @@ use crate::{LogError, MetaUrl};
 
 pub use raw::RawConnection;
 
-// Released names, kept for compatibility.
-#[doc(no_inline)]
-pub use {RawConnection as Raw, ScratchDatabase as Place};
-
 /// The name prefix of scratch databases.
 const PREFIX: &str = "aedile_bench";
 

@@ -6,7 +6,6 @@ use aedile_state::{DecodeError, Dialect, DialectSet};
 
 /// An error of the log client.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LogError {
     /// The URL is invalid or names an unsupported database.
     #[error("metadata URL {url:?}: {reason}")]

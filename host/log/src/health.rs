@@ -10,7 +10,6 @@ const BATCH: usize = 64;
 
 /// What is known about one job's attempts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HealthRow {
     /// The job's name.
     pub plugin: String,
@@ -33,7 +32,6 @@ impl HealthRow {
 
 /// A selection from the table.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum HealthRows<'a> {
     /// All rows. Those with a lower serial have empty facts, so that a poll need not download them.
     ChangedFrom(i64),
@@ -55,7 +53,6 @@ pub(crate) trait HealthStore: Send + Sync {
 
 /// A node's access to the table, which its first write creates.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct HealthTable {
     log: Log,
     /// Cleared by any failure, because the table may have been dropped.

@@ -64,8 +64,6 @@ mod fence;
 mod forecast;
 mod health;
 mod history;
-#[doc(hidden)]
-pub mod internal;
 mod journal;
 mod log;
 mod losses;
@@ -84,6 +82,7 @@ mod snapshot_reads;
 mod snapshots;
 mod speculative;
 mod store;
+mod stored;
 mod tailer;
 mod task;
 mod url;
@@ -98,11 +97,23 @@ pub mod simulation {
     };
 }
 
+pub use activity::{ActivityLink, activity_table};
+pub use aedile_sql::{FormerFile, former_sqlite_file};
 pub use convert::convert;
 pub use error::{LogError, LogErrorKind};
 pub use fence::Fence;
+pub use health::{HealthRow, HealthRows, HealthTable, health_rows, health_table};
+pub use history::index::{IndexState, index_history};
+pub use history::query::{Condition, HistoryQuery, RowKind};
+pub use history::read::RunHistory;
+pub use history::writer::{delete_runs, record_runs};
 pub use log::Log;
+pub use losses::{
+    Loss, LossTest, append_witness, for_term, is_void, mark_settled, pinned, reloads,
+    survive_losses, unsettled_loss, until_void,
+};
 pub use options::{DialectOptions, LogOptions};
+pub use reader::follow::following;
 pub use reader::{Change, Reader, Trace, add_record, check_writable, clear_divergence};
 pub use records::{
     DivergenceRecord, LeaseRecord, NODE_KEPT, NodeRecord, OF_LEASE, PICOMQ_LEASE, RUNS_KEPT,
@@ -110,10 +121,12 @@ pub use records::{
 };
 pub use schema::TableState;
 pub use sender::write_obstacle;
+pub use snapshots::{ArchiveRequest, SnapshotControl, SnapshotRole};
+#[cfg(feature = "simulation")]
+pub use store::simulated::route;
+pub use stored::{
+    OF_BACKUP, OF_REQUEST, Rows, StoredLog, drop_own_tables, is_routine, replace_log,
+};
 pub use url::{Backend, MetaUrl};
 pub use verification::Verification;
 pub use view::{Answer, LogHealth, View};
-
-// Released names, kept for compatibility.
-#[doc(no_inline)]
-pub use self::bench as trial;

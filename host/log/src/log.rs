@@ -235,7 +235,8 @@ impl Log {
         &self.inner.journal
     }
 
-    pub(crate) fn clock(&self) -> &SharedClock {
+    /// The client's clock.
+    pub fn clock(&self) -> &SharedClock {
         &self.inner.clock
     }
 
@@ -255,7 +256,8 @@ impl Log {
         }
     }
 
-    pub(crate) fn snapshots(&self) -> &SnapshotControl {
+    /// The handle with which a node directs this client's snapshots.
+    pub fn snapshots(&self) -> &SnapshotControl {
         &self.inner.snapshots
     }
 

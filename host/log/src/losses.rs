@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aedile_clock::{UnixMillis, watch};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_state::{Mode, State};
 
 use crate::{Log, LogError, View};
 
@@ -25,7 +24,6 @@ pub type LossTest = fn(&State, &State) -> bool;
 
 /// What a client knew when its database lost rows.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Loss {
     /// When the client noticed, by its own clock.
     pub noticed: UnixMillis,

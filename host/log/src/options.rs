@@ -6,7 +6,6 @@ use aedile_state::{Dialect, NodeId, State};
 
 /// How a client treats the dialect of its log. By default it is detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DialectOptions {
     /// The dialect. A log that contradicts it is refused.
     pub dialect: Option<Dialect>,

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use aedile_clock::{SharedClock, UnixMillis};
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 use tokio::sync::Mutex;
 
 use crate::applier::Applier;
@@ -134,7 +134,10 @@ impl Reader {
     }
 
     /// [`Reader::view`], or the state before the first missing row if the log has a hole.
-    pub(crate) async fn view_before_hole(&self) -> Result<View, LogError> {
+    ///
+    /// # Errors
+    /// As [`Reader::view`].
+    pub async fn view_before_hole(&self) -> Result<View, LogError> {
         self.check_log().await?;
         self.read(|store| async move {
             let mut applier = Applier::new(self.clock.workers(), self.dialect);

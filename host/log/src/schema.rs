@@ -1,6 +1,6 @@
 //! Table definitions. PicoMQ's three tables are created if missing but never altered.
 
-use aedile_sql::internal::{Writers, create_protected};
+use aedile_sql::{Writers, create_protected};
 
 use crate::LogError;
 use crate::store::SqlBackend;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

@@ -4,8 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use aedile_sql::internal::url_warnings;
-use aedile_sql::{DatabaseUrl, PostgresUrl};
+use aedile_sql::{DatabaseUrl, PostgresUrl, url_warnings};
 
 use crate::LogError;
 

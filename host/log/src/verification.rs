@@ -11,7 +11,6 @@ use crate::{LogError, View};
 
 /// A replayed state matched a snapshot that rules out the other dialects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verification {
     /// The dialect whose rules produced the snapshot.
     pub dialect: Dialect,

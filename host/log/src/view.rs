@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use aedile_state::internal::Mode;
-use aedile_state::{Applied, Changes, Outcome, Rejection, State, Value};
+use aedile_state::{Applied, Changes, Mode, Outcome, Rejection, State, Value};
 
 /// An immutable state after a known number of rows. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -136,8 +135,7 @@ impl LogHealth {
 
 #[cfg(test)]
 mod tests {
-    use aedile_state::internal::STANDALONE_KEY;
-    use aedile_state::{Command, State};
+    use aedile_state::{Command, STANDALONE_KEY, State};
 
     use super::{LogHealth, View};
 

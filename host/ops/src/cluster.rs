@@ -6,21 +6,23 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
-use aedile_log::internal::{SnapshotRole, following, snapshot_control};
-use aedile_log::{DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::{Versions, instance_of};
+use aedile_log::{
+    DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader, SnapshotRole,
+    following,
+};
+use aedile_runtime::control::{
+    self, Action, ModuleRef, Record, StoredModule, Versions, instance_of,
+};
 use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, RunLimits, SecretAccess};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
-use crate::change::Draft;
-use crate::change::deploy;
 use crate::change::edit::existing;
 use crate::change::module::job_module;
 use crate::change::report::VersionRole;
 use crate::change::settings::add_missing;
 use crate::change::version_settings::VersionSettings;
+use crate::change::{Draft, deploy};
 use crate::connection::{with_log, with_reader};
 use crate::controls::STOP_TIMEOUT;
 use crate::inspect::in_force::Nodes;
@@ -29,7 +31,6 @@ use crate::{Author, Change, Editor, Error, Report, check_name};
 
 /// A cluster to operate on. Each operation opens and closes its own connections.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Cluster {
     /// The metadata database.
     pub url: MetaUrl,
@@ -306,7 +307,7 @@ impl Cluster {
         }
         let options = LogOptions::default();
         let log = Log::open_with(&self.url, options, self.dialect, self.clock.clone()).await?;
-        snapshot_control(&log).set_role(SnapshotRole::Standby);
+        log.snapshots().set_role(SnapshotRole::Standby);
         if let Some(warning) = review::guess_warning(&log.view().state) {
             tracing::warn!("{warning}");
         }

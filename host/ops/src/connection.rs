@@ -35,7 +35,6 @@ pub async fn with_log<T>(
 
 /// The log of a command that has several steps. It is opened on first use, and must be closed.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Connection<'a> {
     pub(crate) cluster: &'a Cluster,
     log: Option<Log>,

@@ -19,7 +19,6 @@ pub(crate) type Cause = Box<dyn StdError + Send + Sync>;
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// One value in the request is invalid.
     #[error("`{name}`: {reason}")]
@@ -184,7 +183,6 @@ impl Error {
 
 /// Two changes that competed for the same revision number.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Conflict {
     /// The change that was not written.
     pub attempt: Report,
@@ -217,7 +215,6 @@ impl fmt::Display for Conflict {
 /// The category of a failure, which decides the exit code and the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ErrorKind {
     /// The request or the configuration is invalid.
     Invalid,

@@ -2,15 +2,13 @@
 //!
 //! Keys are relative to `aedile/kv/<plugin>/`, so no other key can be reached.
 
-use aedile_log::internal::clock;
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{self, ChangeError};
-use aedile_runtime::internal::{
-    Heartbeat, MAX_KEY_BYTES, PLUGIN_KEYS, mark_edit, nonce, put_state_version, state_version,
-    write_keys,
+use aedile_runtime::control::{
+    self, ChangeError, mark_edit, put_state_version, state_version, write_keys,
 };
-use aedile_state::internal::Mode;
-use aedile_state::{Command, State};
+use aedile_runtime::guard::{MAX_KEY_BYTES, PLUGIN_KEYS};
+use aedile_runtime::{Heartbeat, nonce};
+use aedile_state::{Command, Mode, State};
 use serde::Serialize;
 
 use crate::change::{local, rollout};
@@ -22,7 +20,6 @@ pub const MAX_VALUE_BYTES: usize = 1 << 20;
 /// A page of a plugin's keys.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct KeyList {
     /// The plugin's name.
     pub plugin: String,
@@ -37,7 +34,6 @@ pub struct KeyList {
 /// A key and the size of its value.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct KeyEntry {
     /// The key, without the plugin's prefix.
     pub key: String,
@@ -48,7 +44,6 @@ pub struct KeyEntry {
 /// A key and its value.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct KeyValue {
     /// The key, without the plugin's prefix.
     pub key: String,
@@ -63,7 +58,6 @@ pub struct KeyValue {
 
 /// A change to a plugin's stored state.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum KeyChange {
     /// Create or replace a key.
     Set(String, Vec<u8>),
@@ -171,7 +165,7 @@ impl<'a> Keys<'a> {
             let most = format::bytes(MAX_VALUE_BYTES as u64);
             return Err(Error::Invalid(format!("a value can have at most {most}")));
         }
-        let limit = match aedile_runtime::internal::Versions::of(self.state, self.plugin, None).live
+        let limit = match aedile_runtime::control::Versions::of(self.state, self.plugin, None).live
         {
             Some(live) => live.record.limits.kv_bytes,
             None => nodes
@@ -236,7 +230,7 @@ pub async fn change(log: &Log, plugin: &str, change: KeyChange) -> Result<Outcom
     let mut commands = vec![command];
     if Mode::of(&view.state).reloads_after_lost_rows() {
         let now = log.database_now().await?.0;
-        commands.extend(mark_edit(&view.state, plugin, now, nonce(clock(log))));
+        commands.extend(mark_edit(&view.state, plugin, now, nonce(log.clock())));
     }
     write_keys(log, commands).await?;
     Ok(Outcome::Written)

@@ -26,63 +26,41 @@ pub mod controls;
 mod error;
 pub mod format;
 mod inspect;
-mod jobs;
+pub mod jobs;
 pub mod keys;
 mod node;
+mod older_nodes;
 pub mod recovery;
 pub mod removal;
 pub mod runs;
-mod standalone;
+pub mod standalone;
 pub mod task;
 pub mod usage;
 
 #[doc(inline)]
 pub use aedile_runtime::{Attempt, HealthState, JobHealth, RunResult};
+pub use change::Draft;
 pub use change::difference::Difference;
 pub use change::edit::{Editor, check_name};
 pub use change::file_settings::FileSettings;
+pub use change::module::{builtin_job, default_run_limits};
+pub use change::preview::{no_preview, previewed_revision};
 pub use change::report::{Outcome, Refusal, Report, VersionRole};
 pub use change::request::{Author, Change, Deploy, Edit, Import};
-pub use change::settings::{Grants, Settings};
+pub use change::settings::{Grants, Settings, split_grants};
+pub use change::version_settings::VersionSettings;
 #[doc(inline)]
 pub use change::{rollout, schema};
 pub use cluster::Cluster;
+pub use connection::{Connection, with_log, with_reader};
 pub use controls::Controls;
 pub use error::{Conflict, Error, ErrorKind, describe};
+pub use inspect::health::{HealthCounts, describe_counts, listed_jobs};
+pub use inspect::listing::{Listing, Subject};
+pub use inspect::schedule_preview::SchedulePreview;
 #[doc(inline)]
-pub use inspect::{explain, follow, in_force, status};
+pub use inspect::{explain, follow, in_force, overview, status};
 pub use node::Node;
 pub use node::logins::Logins;
 #[doc(inline)]
 pub use node::review;
-
-/// Shared between Aedile's crates. Not a stable interface.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::change::Draft;
-    pub use crate::change::module::{builtin_job, default_run_limits};
-    pub use crate::change::preview::{no_preview, previewed_revision};
-    pub use crate::change::settings::split_grants;
-    pub use crate::change::version_settings::VersionSettings;
-    pub use crate::connection::{Connection, with_log, with_reader};
-    pub use crate::inspect::health::{HealthCounts, describe_counts, listed_jobs};
-    pub use crate::inspect::listing::{Listing, Subject};
-    pub use crate::inspect::overview::{
-        CanaryProgress, Candidate, Overview, PluginVersions, Version,
-    };
-    pub use crate::inspect::schedule_preview::SchedulePreview;
-    pub use crate::inspect::status::node_reports;
-    pub use crate::jobs::{
-        ApplyOptions, CheckedFile, Ending, Export, Job, JobEntry, JobOutcome, JobsFile, JobsPlan,
-        Kept, Mistake, Modules, Progress, Removal, Selection, WaitFor,
-    };
-    pub use crate::node::plan_with_reports;
-    pub use crate::removal::modules::{PrunedModules, prune_with_modules};
-    pub use crate::runs::requested::{RequestPage, RunTarget, follow_request, request_page};
-    pub use crate::runs::retry::{Retried, Retry};
-    pub use crate::runs::search::{RunSearch, known_plugins};
-    pub use crate::standalone::admission::notices::{Effect, change_notice, log_notice};
-    pub use crate::standalone::new_cluster::{NewCluster, new_cluster};
-    pub use crate::standalone::own_schema::check_own_schema;
-    pub use crate::standalone::picomq_arrival;
-}

@@ -16,7 +16,6 @@ pub const COMMAND: &str = "admin-task";
 
 /// Work that is too expensive for a node's own process.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Task {
     /// Apply a change; yields a [`Report`](crate::Report).
     Apply(Change, Author),

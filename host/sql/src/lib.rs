@@ -35,33 +35,26 @@ pub mod sqlite;
 mod tls;
 mod transport;
 
-pub use address::{DatabaseUrl, UrlError};
+pub use address::{DatabaseUrl, UrlError, url_warnings};
 pub use dsn::passwords;
+pub use exposure::{
+    Catalog, Exposure, Grantee, Grants, TableAccess, Writers, create_protected, other_roles,
+};
 pub use literal::{Literal, Syntax, substitute};
+pub use mariadb::packet::RowLimit;
 pub use mariadb::server::MysqlServer;
+pub use mariadb::session::{MysqlSession, login_warning};
 pub use mask::mask;
-pub use postgres::PostgresUrl;
+pub use names::{
+    FormerFile, PostgresSession, former_sqlite_file, mariadb_name, postgres_names, sqlite_names,
+};
+pub use postgres::login::Login;
+pub use postgres::route::Route;
 pub use postgres::server::PostgresServer;
+pub use postgres::{PostgresUrl, named_schema};
 pub use privileges::{Privilege, Privileges};
-
-/// Shared between Aedile's crates. Not a stable interface.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::address::url_warnings;
-    pub use crate::exposure::{
-        Catalog, Exposure, Grantee, Grants, TableAccess, Writers, create_protected, other_roles,
-    };
-    pub use crate::mariadb::packet::RowLimit;
-    pub use crate::mariadb::session::{MysqlSession, login_warning};
-    pub use crate::names::{
-        FormerFile, PostgresSession, former_sqlite_file, mariadb_name, postgres_names, sqlite_names,
-    };
-    pub use crate::postgres::login::Login;
-    pub use crate::postgres::named_schema;
-    pub use crate::postgres::route::Route;
-    pub use crate::redact::{POSTGRES_QUOTES, mariadb_message, metadata_message, postgres_message};
-    pub use crate::remedy::with_remedy;
-    pub use crate::script::run_sqlite_script;
-    pub use crate::secret_file::{read_secret_file, secret_line, secret_text};
-    pub use crate::transport::Socket;
-}
+pub use redact::{POSTGRES_QUOTES, mariadb_message, metadata_message, postgres_message};
+pub use remedy::with_remedy;
+pub use script::run_sqlite_script;
+pub use secret_file::{read_secret_file, secret_line, secret_text};
+pub use transport::Socket;

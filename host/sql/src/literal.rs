@@ -9,7 +9,6 @@
 
 /// A value to embed in a statement.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Literal<'a> {
     /// A 64-bit integer.
     Integer(i64),

@@ -127,7 +127,7 @@ mod tests {
             let parsed = text.parse::<DatabaseUrl>();
             let mut shown = format!("{} {parsed:?}", mask(text));
             if let Ok(url) = parsed {
-                shown += &crate::internal::url_warnings(&url).concat();
+                shown += &crate::url_warnings(&url).concat();
             }
             assert!(!shown.contains("hunter2"), "{text}: {shown}");
         }

@@ -20,7 +20,6 @@ const LIMIT: Duration = Duration::from_secs(5);
 
 /// A SQL privilege for a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Privilege {
     /// Create the table.
     Create,

@@ -112,7 +112,6 @@ impl State {
 
     /// This state as one candidate alone has it. Candidates without an alternative
     /// state differ only in their snapshot layout.
-    #[doc(hidden)]
     #[must_use]
     pub fn under(&self, dialect: Dialect) -> Self {
         let alternative = self.detection.alternative.as_deref();
@@ -302,7 +301,6 @@ impl State {
 
     /// A sequence number that no later mark is below, whichever candidate remains. The
     /// candidates number their marks differently once they have disagreed on one.
-    #[doc(hidden)]
     pub fn lowest_next_mark_seq(&self) -> u64 {
         let others = self.detection.alternative.iter();
         others.fold(self.next_mark_seq(), |lowest, other| {
@@ -311,7 +309,6 @@ impl State {
     }
 
     /// Like [`State::mark`], with the highest sequence number that any candidate gives it.
-    #[doc(hidden)]
     pub fn youngest_mark(&self, id: ObjectId) -> Option<(u64, Operation)> {
         let (seq, operation) = self.mark(id)?;
         let other = self.detection.alternative.as_ref();

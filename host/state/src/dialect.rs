@@ -8,7 +8,6 @@ use std::str::FromStr;
 /// PicoMQ changes layouts and rules without changing the version byte, and one
 /// database uses exactly one dialect. The names are Aedile's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum Dialect {
     /// Commit 257c9d2, before PicoMQ's first release.
     #[default]

@@ -24,7 +24,6 @@ pub struct Entry {
 
 /// What an [`Entry`] requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Action {
     /// A command that every dialect has.
     Common(Command),
@@ -78,7 +77,6 @@ pub enum Action {
 
 /// A node's registration. An empty address, map or WAL keeps the stored one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Registration {
     /// The node and the epoch it asks for.
     pub identity: Sender,

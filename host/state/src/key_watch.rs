@@ -7,7 +7,6 @@ use crate::map::SortedMap;
 
 /// Remembers the keys of a state, whose memory it shares. The default has seen none.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct KeyWatch {
     seen: SortedMap<Arc<str>, Arc<[u8]>>,
 }

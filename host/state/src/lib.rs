@@ -77,6 +77,7 @@ mod succession;
 #[cfg(test)]
 mod tests;
 
+pub use apply::repair::Repair;
 pub use codec::DecodeError;
 pub use command::{
     Command, CommitRange, CommitRequest, CommitStreamObject, CompactRequest, Operation,
@@ -84,27 +85,18 @@ pub use command::{
 pub use dialect::{Dialect, DialectSet, UnknownDialect};
 pub use entry::{Action, Entry, Registration, Sender};
 pub use ids::{NOOP, NodeId, ObjectId, StreamId};
+pub use key_watch::KeyWatch;
+pub use mode::{Mode, RestoreActivation, STANDALONE_KEY};
 pub use outcome::{Applied, Changes, Outcome, Rejection, Value};
-pub use query::Counts;
+pub use query::{Counts, keys_descending};
 pub use records::{
     Node, NodeDetails, ObjectKind, ObjectRef, Range, Ranges, Stream, StreamState, bucket,
     is_composite,
 };
-pub use registry::{PICOMQ_PREFIXES, Registry};
-pub use sizes::{MarkSize, MarkedBytes};
+pub use registry::description::Description;
+pub use registry::name_record::NameRecord;
+pub use registry::{PICOMQ_PREFIXES, Registry, records as names};
+pub use sizes::{MarkSize, MarkedBytes, key_bytes};
 pub(crate) use state::NEVER_OPENED;
 pub use state::State;
-
-/// Shared between Aedile's crates. Not a stable interface.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::apply::repair::Repair;
-    pub use crate::key_watch::KeyWatch;
-    pub use crate::mode::{Mode, RestoreActivation, STANDALONE_KEY};
-    pub use crate::query::keys_descending;
-    pub use crate::registry::description::Description;
-    pub use crate::registry::name_record::NameRecord;
-    pub use crate::registry::records as names;
-    pub use crate::sizes::key_bytes;
-    pub use crate::succession::{contradiction, is_deleted};
-}
+pub use succession::{contradiction, is_deleted};

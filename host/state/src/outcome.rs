@@ -44,7 +44,6 @@ pub enum Changes {
 
 /// The reason a command was rejected. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Rejection {
     /// Code 1: no such stream.
     #[error("stream {stream} does not exist")]

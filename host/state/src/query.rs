@@ -12,7 +12,6 @@ use crate::{NodeId, ObjectId, Operation, StreamId};
 
 /// The sizes of the state's collections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Counts {
     /// Streams.
     pub streams: usize,

@@ -44,7 +44,6 @@ pub struct Node {
 
 /// What later dialects add to a [`Node`]. Fields that a dialect lacks are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeDetails {
     /// Where it serves other protocols, by protocol name.
     pub protocol_addresses: Arc<BTreeMap<String, String>>,

@@ -8,7 +8,6 @@ use crate::{ObjectId, Operation, State, is_composite};
 
 /// What the catalog said about an object's size before it was marked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MarkSize {
     /// The mark came from a snapshot, or the catalog had no size for the object.
     #[default]
@@ -39,7 +38,6 @@ impl MarkSize {
 
 /// The size of the destroyed queue, excluding marks that keep their data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MarkedBytes {
     /// The sum of the known stored sizes.
     pub bytes: u128,

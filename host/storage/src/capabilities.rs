@@ -26,7 +26,6 @@ pub enum Versioning {
 
 /// The result of [`Store::probe`](crate::Store::probe).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoreProbe {
     /// Whether the service supports bulk deletes.
     pub bulk_delete: Found,

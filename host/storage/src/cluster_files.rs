@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::fs::{Access, access};
 
-use crate::internal::storage_error;
 use crate::plugin_files::OWN_PREFIX;
+use crate::source::storage_error;
 use crate::store::{Backend, on_file};
 use crate::{FileKey, StorageError, Store};
 

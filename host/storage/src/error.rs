@@ -6,7 +6,6 @@ use thiserror::Error;
 
 /// A store is unusable or a request to it failed.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum StorageError {
     /// The storage URI is invalid. Correct the configuration.
     #[error("storage URI `{uri}`: {reason}")]

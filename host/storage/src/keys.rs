@@ -9,7 +9,6 @@ use md5::{Digest as _, Md5};
 
 /// The kind of object that a key names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum KeyKind {
     /// The data object with this id.
     Data(u64),

@@ -23,7 +23,6 @@ pub enum LeftoverKind {
 
 /// An upload, a version or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Leftover {
     /// The listing that contains it.
     pub kind: LeftoverKind,
@@ -78,7 +77,6 @@ pub struct ListMarker {
 
 /// One response of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeftoverPage {
     /// The entries, in no particular order. Those of one key may span several pages.
     pub entries: Vec<Leftover>,
@@ -156,7 +154,11 @@ impl Store {
         self.leftovers_at(kind, &object_key(id)).await
     }
 
-    pub(crate) async fn leftovers_at(
+    /// Like [`Store::leftovers_of`], for any key.
+    ///
+    /// # Errors
+    /// As for [`Store::leftovers_of`].
+    pub async fn leftovers_at(
         &self,
         kind: LeftoverKind,
         key: &str,
@@ -188,12 +190,14 @@ impl Store {
 
     /// The total size of an upload's parts, in bytes. Needs `s3:ListMultipartUploadParts`.
     ///
+    /// `None` if the upload is not in the bucket: it has ended since it was listed, or the service
+    /// also lists other buckets' uploads, as some MinIO releases do.
+    ///
     /// # Errors
-    /// Fails if the upload has ended or a request fails.
-    pub async fn upload_size(&self, upload: &Leftover) -> Result<u64, StorageError> {
+    /// A request fails.
+    pub async fn upload_size(&self, upload: &Leftover) -> Result<Option<u64>, StorageError> {
         let bucket = self.bucket_with(LeftoverKind::Upload)?;
-        let size = bucket.upload_size(upload).await?;
-        size.ok_or_else(|| bucket.list_error("the upload has ended (NoSuchUpload)"))
+        bucket.upload_size(upload).await
     }
 
     /// Waits until the rate limit that is shared with [`Store::delete`] allows requests, and

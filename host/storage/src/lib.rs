@@ -48,8 +48,6 @@ mod error;
 mod file;
 mod format;
 mod identity;
-#[doc(hidden)]
-pub mod internal;
 mod keys;
 mod leftovers;
 mod limiter;
@@ -68,6 +66,7 @@ mod s3;
 mod service_tests;
 #[cfg(feature = "simulation")]
 mod simulation;
+pub mod source;
 mod store;
 mod transport;
 mod uri;
@@ -76,10 +75,17 @@ mod wire;
 
 pub use bench_fixture::TRIAL_IDS;
 pub use capabilities::{DeleteAccess, Found, StoreProbe, Versioning};
+pub use certificate::with_certificate_remedy;
+pub use cluster_files::{
+    CLUSTER_ID_KEY, PRESENCE_KEY, accepts_files, read_cluster_file, write_cluster_file,
+};
 pub use delete::DeleteCheck;
 pub use error::StorageError;
+pub use format::blocks::{Batch, ObjectWriter};
 pub use format::contents::{Block, Contents, ObjectIndex};
-pub use keys::{KeyKind, key_kind, object_key};
+pub use format::index::IndexEntry;
+pub use format::{payload, wal};
+pub use keys::{KeyKind, key_kind, object_key, wal_prefix};
 pub use leftovers::{Leftover, LeftoverKind, LeftoverPage, ListMarker};
 pub use listing::{Listing, ListingPage, Skipped};
 pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutModule};
@@ -87,6 +93,11 @@ pub use modules::{MODULE_BYTES, MODULE_PREFIX, ModuleDigest, ModuleError, PutMod
 pub use object_store::client::HttpClient;
 pub use options::{Credentials, StoreOptions};
 pub use outcome::{Composite, DeleteOutcome, Location, StoreReport, StoreTraits, Stored};
+pub use owner::{create_file, create_private_directory, prepare_database};
+pub use plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
 pub use plugin_files::{CopySource, FileError, FileKey};
+#[cfg(feature = "simulation")]
+pub use simulation::route;
 pub use store::{Gate, Store};
+pub use uri::typo_distance;
 pub use uri::{DEFAULT_BUCKET, S3Location, StorageUri};

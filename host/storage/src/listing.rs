@@ -20,7 +20,6 @@ pub struct Listing {
 
 /// One page of a [`Listing`].
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ListingPage {
     /// The objects, in the byte order of their keys.
     pub objects: Vec<Stored>,
@@ -30,7 +29,6 @@ pub struct ListingPage {
 
 /// An entry of a local directory that cannot be an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Skipped {
     /// A symbolic link.
     Link,

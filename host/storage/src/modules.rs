@@ -81,7 +81,6 @@ impl FromStr for ModuleDigest {
 
 /// A module could not be stored or fetched.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ModuleError {
     /// The text is not a valid digest.
     #[error("`{text}` is not a SHA-256 digest; expected 64 digits of lower-case hexadecimal")]

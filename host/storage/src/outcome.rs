@@ -8,7 +8,6 @@ use crate::{KeyKind, key_kind};
 
 /// A store's location, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Location {
     /// A local directory.
     Directory(PathBuf),
@@ -23,7 +22,6 @@ pub enum Location {
 
 /// The result of [`Store::check`](crate::Store::check).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct StoreReport {
     /// The location that was checked.
     pub location: Location,
@@ -36,7 +34,6 @@ pub struct StoreReport {
 
 /// Properties of a store observed during use.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct StoreTraits {
     /// Whether bulk deletes are in use. False for a directory, and after an S3 service has
     /// rejected them.

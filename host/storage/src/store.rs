@@ -60,7 +60,8 @@ impl Store {
         &self.inner.limiter
     }
 
-    pub(crate) fn clock(&self) -> &SharedClock {
+    /// The store's source of time.
+    pub fn clock(&self) -> &SharedClock {
         &self.inner.clock
     }
 
@@ -145,7 +146,7 @@ impl Store {
     }
 
     /// The store as errors name it.
-    pub(crate) fn place(&self) -> String {
+    pub fn place(&self) -> String {
         format!("{:#}", self.inner.uri)
     }
 

@@ -90,7 +90,9 @@ impl StorageUri {
         self
     }
 
-    pub(crate) fn with_variables_of(mut self, other: &Self) -> Self {
+    /// This URI with the credentials that `other` was configured with.
+    #[must_use]
+    pub fn with_variables_of(mut self, other: &Self) -> Self {
         self.variables = other.variables.clone();
         self
     }

@@ -11,7 +11,6 @@ use crate::sign::KeyId;
 ///
 /// Use [`SupplyError::kind`] to decide how to handle it.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum SupplyError {
     /// A trusted key is invalid.
     #[error(

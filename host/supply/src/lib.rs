@@ -39,8 +39,6 @@
 mod bundle;
 mod digest;
 mod error;
-/// Shared between Aedile's crates. Not a stable interface.
-#[doc(hidden)]
 pub mod file;
 #[cfg(feature = "oci")]
 mod oci;

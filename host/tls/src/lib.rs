@@ -20,7 +20,6 @@ pub fn install_provider() {
 /// The reason for which rustls refused a certificate. Each client words its own remedy, because each
 /// has other settings for its certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CertificateFault {
     /// It is not X.509 version 3.
     OldVersion,

@@ -19,10 +19,9 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 
 # Beside this program; not by way of the package, which needs the host.
-from contract import CURRENT_RUN, INTERFACES, RUN_ATTEMPT, cut  # noqa: E402
+from contract import INTERFACES, cut  # noqa: E402
 from development import NeedsFullBuild, fingerprint, interpreter_source, split  # noqa: E402
 import _native  # noqa: E402
-from _run_usage import uses_attempt, uses_current_run  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 COMPILER = "componentize-py"
@@ -79,11 +78,6 @@ def _build_interpreter(modules: list[str], interpreter: Path) -> None:
 def _compile(source: Path, module: Path) -> None:
     manifest = Path("manifest.json").read_bytes()
     grants = json.loads(manifest)["grants"]
-    for function, is_used in ((CURRENT_RUN, uses_current_run), (RUN_ATTEMPT, uses_attempt)):
-        if function in grants:
-            raise ValueError(f"manifest.json: {function} needs no grant; remove it")
-        if is_used(source):
-            grants = [*grants, function]
     native = _native.find(site.getsitepackages())
     with tempfile.TemporaryDirectory(prefix="aedile-") as folder:
         wit, layer = Path(folder, "wit"), Path(folder, "layer")

@@ -12,21 +12,13 @@ from typing import Callable, List
 # The build runs this file outside its package.
 from _grants import GRANTS
 
-# It needs no grant. The build adds it to the grants of a project that uses it.
-CURRENT_RUN = "run.current"
-# The other two need the same release, so they come and go with it.
-_ON_USE = (CURRENT_RUN, "run.current-trigger", "job.random")
-# The same, but these need a later release.
-RUN_ATTEMPT = "run.attempt"
-_LATER = (RUN_ATTEMPT, "run.totals", "run.pause")
-_NEEDS = {**GRANTS, **dict.fromkeys(_ON_USE, CURRENT_RUN), **dict.fromkeys(_LATER, RUN_ATTEMPT)}
 INTERFACES = sorted({function.partition(".")[0] for function in GRANTS})
 
 
 def cut(source: Path, target: Path, grants: List[str]) -> None:
     """Write the WIT files of ``source`` to ``target``, with what is granted."""
     for grant in grants:
-        if grant is None or grant not in _NEEDS.values():
+        if grant is None or grant not in GRANTS.values():
             raise ValueError(f"manifest.json: unknown grant {grant}")
     for path in sorted(source.glob("*.wit")):
         text = path.read_text(encoding="utf-8")
@@ -38,9 +30,9 @@ def _is_kept(line: str, part: str, grants: List[str]) -> bool:
     """Drop a function without its grant, and the import of an interface that has none left."""
     allowed = [None, *grants]
     if found := re.match(r"\s*import ([a-z-]+);", line):
-        return any(_NEEDS[name] in allowed for name in _NEEDS if name.startswith(f"{found[1]}."))
+        return any(GRANTS[name] in allowed for name in GRANTS if name.startswith(f"{found[1]}."))
     found = re.match(r"\s*%?([a-z0-9-]+): func\(", line)
-    return found is None or _NEEDS.get(f"{part}.{found[1]}") in allowed
+    return found is None or GRANTS.get(f"{part}.{found[1]}") in allowed
 
 
 def _lines(text: str, keep: Callable[[str], bool]) -> str:

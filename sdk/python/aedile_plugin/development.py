@@ -25,10 +25,8 @@ _LOADED = """
     datetime enum functools hashlib heapq io itertools json logging math os random re string struct
     sys time typing urllib urllib.error urllib.parse urllib.request zlib
 """
-# It names `run.current` and `run.attempt`, because any edit may begin to use them.
 _INTERPRETER = """\
 from aedile_plugin._interpreter import Maintenance
-from wit_world.imports.run import attempt, current
 """
 
 

@@ -14,29 +14,12 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
-    DeleteOutcome, ErrorKind, Exchanged, Extent, Failure, HostError, HttpOptions, JobHealth,
-    KvEntry, Level, LogIndex, Mark, NewRecord, NewRecords, Node, NodeId, NodeStatus, Object,
-    ObjectId, Put, ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response,
-    RunInfo, RunTotals, RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
-    StreamEnd, StreamId, StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload,
-    UploadPage, Version, VersionPage, json, sql,
-};
-
-/// The start of a run's first attempt, for a job that is not idempotent.
-pub(crate) const FIRST_ATTEMPT: AttemptInfo = AttemptInfo {
-    is_idempotent: false,
-    retry: None,
-    has_earlier_effects: false,
-    has_sent: false,
-    is_stopping: false,
-};
-
-/// The totals before a run's first tick.
-pub(crate) const NO_TOTALS: RunTotals = RunTotals {
-    done: 0,
-    failed: 0,
-    changed_rows: 0,
-    at_least: false,
+    DeleteOutcome, Exchanged, Extent, Failure, HostError, HttpOptions, JobHealth, KvEntry, Level,
+    LogIndex, Mark, NewRecord, NewRecords, Node, NodeId, NodeStatus, Object, ObjectId, Put,
+    ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTotals,
+    RunTrigger, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd, StreamId,
+    StreamObject, StreamUsage, Sweep, TimestampMs, Transfer, Trim, Upload, UploadPage, Version,
+    VersionPage, json, sql,
 };
 
 /// Information about the current tick. Needs no grant.
@@ -59,48 +42,33 @@ pub trait Job {
     /// A seed for pseudo-random choices. Rerunning the same tick gives the same seed.
     fn seed(&self) -> u64;
     /// The next random number. It is unpredictable in a live tick, and derives from [`Job::seed`] in a
-    /// dry run. Needs Aedile 0.1.4.
-    fn random(&self) -> u64 {
-        self.seed()
-    }
+    /// dry run.
+    fn random(&self) -> u64;
     /// The JSON text of `aedile plugin run --input`. Needs the grant `run.input`.
-    fn input(&self) -> Option<String> {
-        None
-    }
+    fn input(&self) -> Option<String>;
     /// The run that this tick belongs to. Its id stays the same through `more`, retries, swaps and
-    /// failovers, so it can serve as an idempotency key. Needs Aedile 0.1.4.
+    /// failovers, so it can serve as an idempotency key.
     ///
     /// # Errors
     /// Fails with a temporary error if the host cannot make the id durable.
-    fn current_run(&self) -> Result<RunInfo, CallError> {
-        unsupported("run.current")
-    }
-    /// What started that run. Unlike [`Job::current_run`], it stores nothing. Needs Aedile 0.1.4.
-    fn current_trigger(&self) -> RunTrigger {
-        RunTrigger::Schedule
-    }
-    /// What the tick needs in order to do nothing twice. Needs Aedile 0.2.0.
-    fn current_attempt(&self) -> AttemptInfo {
-        FIRST_ATTEMPT
-    }
+    fn current_run(&self) -> Result<RunInfo, CallError>;
+    /// What started that run. Unlike [`Job::current_run`], it stores nothing.
+    fn current_trigger(&self) -> RunTrigger;
+    /// What the tick needs in order to do nothing twice.
+    fn current_attempt(&self) -> AttemptInfo;
     /// What the run's earlier ticks have done. The summary of a tick that reads this must describe the
-    /// whole run, because the host then adds no totals to it. Needs Aedile 0.2.0.
-    fn run_totals(&self) -> RunTotals {
-        NO_TOTALS
-    }
+    /// whole run, because the host then adds no totals to it.
+    fn run_totals(&self) -> RunTotals;
     /// Says that the run must wait, and why. Return a report next. The tick is then neither a success
-    /// nor a failure, and another continues the run after 1 to 15 s. Needs Aedile 0.2.0.
-    fn pause(&self, _reason: &str) {}
+    /// nor a failure, and another continues the run after 1 to 15 s.
+    fn pause(&self, reason: &str);
     /// The current value of a secret that the node lists for this plugin. A dry run gets
-    /// `dry-run-secret-NAME`. Needs the grant `secrets.get`, and Aedile 0.1.4.
+    /// `dry-run-secret-NAME`. Needs the grant `secrets.get`.
     ///
     /// # Errors
-    /// Fails with [`ErrorKind::NotConfigured`] if the secret is not listed, and with a temporary
-    /// error if the node cannot read it.
-    fn secret(&self, name: &str) -> Result<String, CallError> {
-        let _ = name;
-        unsupported("secrets.get")
-    }
+    /// Fails with [`NotConfigured`](crate::ErrorKind::NotConfigured) if the secret is not listed, and
+    /// with a temporary error if the node cannot read it.
+    fn secret(&self, name: &str) -> Result<String, CallError>;
 }
 
 /// Plugin logging. Needs no grant.
@@ -173,10 +141,7 @@ pub trait State {
         &self,
         after: Option<StreamId>,
         limit: u32,
-    ) -> Result<Vec<StreamUsage>, CallError> {
-        let _ = (after, limit);
-        unsupported("streams.usage")
-    }
+    ) -> Result<Vec<StreamUsage>, CallError>;
 
     /// Like [`State::stream_usage`], with the bytes that have not been trimmed.
     /// Needs the grant `streams.readable`.
@@ -184,31 +149,19 @@ pub trait State {
         &self,
         after: Option<StreamId>,
         limit: u32,
-    ) -> Result<Vec<ReadableStream>, CallError> {
-        let _ = (after, limit);
-        unsupported("streams.readable")
-    }
+    ) -> Result<Vec<ReadableStream>, CallError>;
 
     /// The partitions, content type, TTL and retention of a name, if it exists.
     /// Needs the grant `streams.describe`.
-    fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError> {
-        let _ = name;
-        unsupported("streams.describe")
-    }
+    fn describe_stream(&self, name: &str) -> Result<Option<StreamDescription>, CallError>;
 
     /// Whether each registered node is live, by id.
     /// Needs the grant `nodes.status`.
-    fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError> {
-        let _ = (after, limit);
-        unsupported("nodes.status")
-    }
+    fn node_status(&self, after: Option<NodeId>, limit: u32) -> Result<Vec<NodeStatus>, CallError>;
 
     /// The health of each job, by name.
-    /// Needs the grant `health.jobs`, and Aedile 0.1.4.
-    fn health_jobs(&self, after: Option<&str>, limit: u32) -> Result<Vec<JobHealth>, CallError> {
-        let _ = (after, limit);
-        unsupported("health.jobs")
-    }
+    /// Needs the grant `health.jobs`.
+    fn health_jobs(&self, after: Option<&str>, limit: u32) -> Result<Vec<JobHealth>, CallError>;
 
     /// Every object with data of a stream, including multi-stream objects, by object id.
     /// Needs the grant `streams.extents`.
@@ -217,10 +170,7 @@ pub trait State {
         id: StreamId,
         after: Option<ObjectId>,
         limit: u32,
-    ) -> Result<Vec<Extent>, CallError> {
-        let _ = (id, after, limit);
-        unsupported("streams.extents")
-    }
+    ) -> Result<Vec<Extent>, CallError>;
 }
 
 /// Commands proposed to the metadata log. Each needs the grant `commands.<function>`.
@@ -250,41 +200,27 @@ pub trait Commands {
 
     /// Destructive: deletes streams by name through PicoMQ's API.
     /// Needs the grant `streams.delete`.
-    fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError> {
-        let _ = names;
-        unsupported("streams.delete")
-    }
+    fn delete_named_streams(&mut self, names: &[String]) -> Result<Vec<Answer>, CallError>;
 
     /// Destructive: seals and deletes a name, unless its streams have moved past `ends`.
     /// Needs the grant `streams.delete-at`.
-    fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError> {
-        let _ = (name, ends);
-        unsupported("streams.delete-at")
-    }
+    fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError>;
 
     /// Sends a request to an origin that the operator has listed. Delivery is at least once.
     /// Needs the grant `http.send`.
-    fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
-        let _ = request;
-        unsupported("http.send")
-    }
+    fn http_send(&mut self, request: &Request) -> Result<Response, CallError>;
 
     /// Like [`Commands::http_send`], with options for redirects and compressed bodies.
-    /// Needs the grant `http.send`, and Aedile 0.1.4.
+    /// Needs the grant `http.send`.
     fn http_exchange(
         &mut self,
         request: &Request,
         options: HttpOptions,
-    ) -> Result<Exchanged, CallError> {
-        let _ = (request, options);
-        unsupported("http.exchange")
-    }
+    ) -> Result<Exchanged, CallError>;
 
     /// A database's dialect. [`sql::Database`] wraps this and the following functions.
     /// Needs the grant `sql.query`.
-    fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
-        Err(sql::Error::unlisted(database))
-    }
+    fn sql_dialect(&self, database: &str) -> Result<String, sql::Error>;
 
     /// Runs a statement in the open transaction, or read-only if there is none.
     /// Needs the grant `sql.query`.
@@ -293,17 +229,11 @@ pub trait Commands {
         database: &str,
         statement: &str,
         parameters: &[sql::Value],
-    ) -> Result<sql::ResultSet, sql::Error> {
-        let _ = (statement, parameters);
-        Err(sql::Error::unlisted(database))
-    }
+    ) -> Result<sql::ResultSet, sql::Error>;
 
     /// Opens a transaction, unless its key has been committed.
     /// Needs the grant `sql.execute`.
-    fn sql_begin(&mut self, database: &str, key: Option<&str>) -> Result<sql::Start, sql::Error> {
-        let _ = key;
-        Err(sql::Error::unlisted(database))
-    }
+    fn sql_begin(&mut self, database: &str, key: Option<&str>) -> Result<sql::Start, sql::Error>;
 
     /// Destructive: runs a statement in the open transaction.
     /// Needs the grant `sql.execute`.
@@ -312,23 +242,15 @@ pub trait Commands {
         database: &str,
         statement: &str,
         parameters: &[sql::Value],
-    ) -> Result<sql::ResultSet, sql::Error> {
-        let _ = (statement, parameters);
-        Err(sql::Error::unlisted(database))
-    }
+    ) -> Result<sql::ResultSet, sql::Error>;
 
     /// Commits the open transaction, and stores up to 16 KiB with its key.
     /// Needs the grant `sql.execute`.
-    fn sql_commit(&mut self, database: &str, stored: &[u8]) -> Result<(), sql::Error> {
-        let _ = stored;
-        Err(sql::Error::unlisted(database))
-    }
+    fn sql_commit(&mut self, database: &str, stored: &[u8]) -> Result<(), sql::Error>;
 
     /// Rolls back the open transaction, if any.
     /// Needs the grant `sql.execute`.
-    fn sql_rollback(&mut self, database: &str) -> Result<(), sql::Error> {
-        Err(sql::Error::unlisted(database))
-    }
+    fn sql_rollback(&mut self, database: &str) -> Result<(), sql::Error>;
 
     /// Destructive: runs and commits a statement outside a transaction.
     /// Needs the grant `sql.execute`.
@@ -337,10 +259,7 @@ pub trait Commands {
         database: &str,
         statement: &str,
         parameters: &[sql::Value],
-    ) -> Result<sql::ResultSet, sql::Error> {
-        let _ = (statement, parameters);
-        Err(sql::Error::unlisted(database))
-    }
+    ) -> Result<sql::ResultSet, sql::Error>;
 }
 
 /// Object storage. Each function needs the grant `storage.<function>`.
@@ -364,28 +283,16 @@ pub trait Storage {
 
     /// Destructive: deletes some parts of composites that the log has destroyed.
     /// Needs the grant `storage.reclaim-parts`.
-    fn reclaim_parts(&mut self) -> Result<ReclaimedParts, CallError> {
-        unsupported("storage.reclaim-parts")
-    }
+    fn reclaim_parts(&mut self) -> Result<ReclaimedParts, CallError>;
 
     /// Creates or replaces a file. Keys are relative to `aedile/data/<plugin>/`.
     /// Needs the grant `bucket.put`.
-    fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError> {
-        let _ = (key, contents);
-        unsupported("bucket.put")
-    }
+    fn bucket_put(&mut self, key: &str, contents: &[u8]) -> Result<(), CallError>;
 
     /// Reads up to `length` bytes starting at `offset`, or `None` if the file is missing.
     /// Needs the grant `bucket.get`.
-    fn bucket_get(
-        &self,
-        key: &str,
-        offset: u64,
-        length: u32,
-    ) -> Result<Option<Vec<u8>>, CallError> {
-        let _ = (key, offset, length);
-        unsupported("bucket.get")
-    }
+    fn bucket_get(&self, key: &str, offset: u64, length: u32)
+    -> Result<Option<Vec<u8>>, CallError>;
 
     /// Lists the plugin's files under `prefix`, starting after the key `after`.
     /// Needs the grant `bucket.entries`.
@@ -394,45 +301,27 @@ pub trait Storage {
         prefix: &str,
         after: Option<&str>,
         limit: u32,
-    ) -> Result<Vec<BucketEntry>, CallError> {
-        let _ = (prefix, after, limit);
-        unsupported("bucket.entries")
-    }
+    ) -> Result<Vec<BucketEntry>, CallError>;
 
     /// Deletes a file if it exists.
     /// Needs the grant `bucket.delete`.
-    fn bucket_delete(&mut self, key: &str) -> Result<(), CallError> {
-        let _ = key;
-        unsupported("bucket.delete")
-    }
+    fn bucket_delete(&mut self, key: &str) -> Result<(), CallError>;
 
     /// Copies one of the plugin's files within the store.
     /// Needs the grant `bucket.copy`.
-    fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError> {
-        let _ = (source, target);
-        unsupported("bucket.copy")
-    }
+    fn bucket_copy(&mut self, source: &str, target: &str) -> Result<(), CallError>;
 
     /// Concatenates the plugin's files into `target`, and returns its size.
     /// Needs the grant `bucket.compose`.
-    fn bucket_compose(&mut self, sources: &[String], target: &str) -> Result<u64, CallError> {
-        let _ = (sources, target);
-        unsupported("bucket.compose")
-    }
+    fn bucket_compose(&mut self, sources: &[String], target: &str) -> Result<u64, CallError>;
 
     /// Reads a stream's records and offsets through PicoMQ's API.
     /// Needs the grant `records.read`.
-    fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError> {
-        let _ = (id, offset, limit);
-        unsupported("records.read")
-    }
+    fn read_records(&self, id: StreamId, offset: u64, limit: u32) -> Result<RecordPage, CallError>;
 
     /// Creates a stream unless the name exists. Returns its id, or that of its first partition.
     /// Needs the grant `records.append`, with a prefix of the name.
-    fn create_stream(&mut self, name: &str, content_type: &str) -> Result<StreamId, CallError> {
-        let _ = (name, content_type);
-        unsupported("records.create")
-    }
+    fn create_stream(&mut self, name: &str, content_type: &str) -> Result<StreamId, CallError>;
 
     /// Appends up to 10,000 records and 4 MiB, all or none, if the stream ends at `offset`.
     /// Returns the new end offset.
@@ -442,60 +331,36 @@ pub trait Storage {
         id: StreamId,
         offset: u64,
         items: &[NewRecord],
-    ) -> Result<u64, AppendError> {
-        let _ = (id, offset, items);
-        unsupported("records.append").map_err(AppendError::Failed)
-    }
+    ) -> Result<u64, AppendError>;
 
     /// Copies a live object, with its parts if it is a composite, to `<folder>/<its key>`.
     /// Existing copies are skipped.
     /// Needs the grant `bucket.copy-object`.
-    fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError> {
-        let _ = (id, folder);
-        unsupported("bucket.copy-object")
-    }
+    fn bucket_copy_object(&mut self, id: ObjectId, folder: &str) -> Result<Copied, CallError>;
 
     /// Lists incomplete multipart uploads of data objects.
     /// Needs the grant `uploads.scan`.
-    fn scan_uploads(&self, cursor: Option<&str>, limit: u32) -> Result<UploadPage, CallError> {
-        let _ = (cursor, limit);
-        unsupported("uploads.scan")
-    }
+    fn scan_uploads(&self, cursor: Option<&str>, limit: u32) -> Result<UploadPage, CallError>;
 
     /// Destructive: aborts those of the uploads that the host finds eligible.
     /// Needs the grant `uploads.abort`.
-    fn abort_uploads(&mut self, items: &[Upload]) -> Result<Vec<Answer>, CallError> {
-        let _ = items;
-        unsupported("uploads.abort")
-    }
+    fn abort_uploads(&mut self, items: &[Upload]) -> Result<Vec<Answer>, CallError>;
 
     /// Lists noncurrent versions of data objects.
     /// Needs the grant `versions.scan`.
-    fn scan_versions(&self, cursor: Option<&str>, limit: u32) -> Result<VersionPage, CallError> {
-        let _ = (cursor, limit);
-        unsupported("versions.scan")
-    }
+    fn scan_versions(&self, cursor: Option<&str>, limit: u32) -> Result<VersionPage, CallError>;
 
     /// Destructive: purges those of the versions that the host finds eligible.
     /// Needs the grant `versions.purge`.
-    fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError> {
-        let _ = items;
-        unsupported("versions.purge")
-    }
+    fn purge_versions(&mut self, items: &[Version]) -> Result<Vec<Answer>, CallError>;
 
     /// Archives the log's new rows, or with `snapshot` the whole metadata.
     /// Needs the grant `backup.write`.
-    fn write_backup(&mut self, snapshot: bool) -> Result<Archive, CallError> {
-        let _ = snapshot;
-        unsupported("backup.write")
-    }
+    fn write_backup(&mut self, snapshot: bool) -> Result<Archive, CallError>;
 
     /// Deletes the chains that were superseded more than `keep_ms` ago, and returns their number.
     /// Needs the grant `backup.prune`.
-    fn prune_backups(&mut self, keep_ms: u64) -> Result<u32, CallError> {
-        let _ = keep_ms;
-        unsupported("backup.prune")
-    }
+    fn prune_backups(&mut self, keep_ms: u64) -> Result<u32, CallError>;
 }
 
 /// Custom metrics, exported under the plugin's name. Needs the `metrics` grant.
@@ -508,15 +373,11 @@ pub trait Metrics {
 
     /// Adds to a counter with up to 8 labels. A tick may use 1000 series.
     /// Needs the grant `labeled-metrics.count`.
-    fn count_labeled(&mut self, name: &str, labels: &[(&str, &str)], by: u64) {
-        self.count(&series(name, labels), by);
-    }
+    fn count_labeled(&mut self, name: &str, labels: &[(&str, &str)], by: u64);
 
     /// Sets a gauge with up to 8 labels. A tick may use 1000 series.
     /// Needs the grant `labeled-metrics.gauge`.
-    fn gauge_labeled(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
-        self.gauge(&series(name, labels), value);
-    }
+    fn gauge_labeled(&mut self, name: &str, labels: &[(&str, &str)], value: f64);
 }
 
 /// The complete host API, passed to [`Plugin::run`](crate::Plugin::run).
@@ -552,21 +413,3 @@ pub trait Host: Job + Logging + State + Commands + Storage + Metrics {
 }
 
 impl<T: Job + Logging + State + Commands + Storage + Metrics> Host for T {}
-
-fn unsupported<T>(function: &str) -> Result<T, CallError> {
-    let message = format!("this host does not implement `{function}`");
-    Err(CallError::new(ErrorKind::Unsupported, message))
-}
-
-/// Spells a series as the host does: `name{label="value"}`.
-fn series(name: &str, labels: &[(&str, &str)]) -> String {
-    let mut labels = labels.to_vec();
-    labels.retain(|(_, value)| !value.is_empty());
-    labels.sort_unstable();
-    if labels.is_empty() {
-        return name.to_owned();
-    }
-    let pair = |(label, value)| format!("{label}={}", serde_json::Value::from(value));
-    let pairs: Vec<_> = labels.into_iter().map(pair).collect();
-    format!("{name}{{{}}}", pairs.join(","))
-}

@@ -312,7 +312,7 @@ async fn request_idle_runs(operator: &Operator) {
 /// Suspends the requests as a restore does.
 async fn suspend_requests(operator: &Operator) {
     let log = operator.log();
-    let suspended = aedile_runtime::internal::suspend_runs(&log.view().state);
+    let suspended = aedile_runtime::control::suspend_runs(&log.view().state);
     let keys = suspended.into_iter().flat_map(|(_, keys)| keys);
     let puts = keys.map(|(key, value)| aedile_state::Command::PutKv { key, value });
     log.propose(puts.collect()).await.unwrap();

@@ -1,8 +1,7 @@
 //! The API finds runs that a busier plugin has pushed out of the node's memory.
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::record_runs;
-use aedile_log::{LogOptions, RunRecord};
+use aedile_log::{LogOptions, RunRecord, record_runs};
 use aedile_tests_admin::TOKEN;
 use aedile_tests_support::databases::Kind;
 use aedile_tests_support::environment::Environment;

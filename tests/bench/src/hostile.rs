@@ -9,7 +9,7 @@ use aedile_engine::{Engine, EngineOptions, Grant};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::{
-    Builtin, Parts, PluginSettings, Role, Runtime, RuntimeHandle, RuntimeOptions, Status,
+    Builtin, Parts, PluginSettings, Role, Runtime, RuntimeHandle, RuntimeOptions, Services, Status,
 };
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::guest;
@@ -160,5 +160,5 @@ async fn start(clock: &SharedClock, input: &Input, dir: &Path) -> anyhow::Result
         quarantine: input.retry,
         ..RuntimeOptions::default()
     };
-    Ok(Runtime::start(options, parts).await?)
+    Ok(Runtime::start(options, parts, Services::default()).await?)
 }

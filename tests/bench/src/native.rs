@@ -8,9 +8,13 @@ use std::time::Duration;
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_engine::{Call, Host};
 use aedile_plugin::{
-    Answer, Commands, Compaction, Counts, DeleteOutcome, HostError, Job, KvEntry, Level, Logging,
-    Mark, Metrics, Node, Object, Put, Reservation, State, Storage, Stored, Stream, StreamAt,
-    StreamCursor, StreamObject, Sweep, Transfer, Trim,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Commands, Compaction,
+    Copied, Counts, DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, Job, JobHealth,
+    KvEntry, Level, Logging, Mark, Metrics, NewRecord, Node, NodeStatus, Object, Put,
+    ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTotals,
+    RunTrigger, State, Storage, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
+    StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
+    VersionPage, sql,
 };
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +48,15 @@ impl Native {
     }
 }
 
+/// Defines functions that the cleaner, the only native plugin, does not call.
+macro_rules! uncalled {
+    ($(fn $name:ident($($parameters:tt)*) $(-> $result:ty)?;)*) => {
+        $(fn $name($($parameters)*) $(-> $result)? {
+            unreachable!("the cleaner does not call `{}`", stringify!($name))
+        })*
+    };
+}
+
 impl Job for Native {
     fn now(&self) -> i64 {
         self.now
@@ -69,6 +82,16 @@ impl Job for Native {
     fn seed(&self) -> u64 {
         1
     }
+    uncalled! {
+        fn random(&self) -> u64;
+        fn input(&self) -> Option<String>;
+        fn current_run(&self) -> Result<RunInfo, CallError>;
+        fn current_trigger(&self) -> RunTrigger;
+        fn current_attempt(&self) -> AttemptInfo;
+        fn run_totals(&self) -> RunTotals;
+        fn pause(&self, _: &str);
+        fn secret(&self, _: &str) -> Result<String, CallError>;
+    }
 }
 
 impl Logging for Native {
@@ -80,6 +103,10 @@ impl Logging for Native {
 impl Metrics for Native {
     fn count(&mut self, _: &str, _: u64) {}
     fn gauge(&mut self, _: &str, _: f64) {}
+    uncalled! {
+        fn count_labeled(&mut self, _: &str, _: &[(&str, &str)], _: u64);
+        fn gauge_labeled(&mut self, _: &str, _: &[(&str, &str)], _: f64);
+    }
 }
 
 impl State for Native {
@@ -141,6 +168,14 @@ impl State for Native {
         host.kv_keys(prefix, after, page(limit), usize::MAX)
             .expect("the job may read its keys")
     }
+    uncalled! {
+        fn stream_usage(&self, _: Option<u64>, _: u32) -> Result<Vec<StreamUsage>, CallError>;
+        fn readable_streams(&self, _: Option<u64>, _: u32) -> Result<Vec<ReadableStream>, CallError>;
+        fn describe_stream(&self, _: &str) -> Result<Option<StreamDescription>, CallError>;
+        fn node_status(&self, _: Option<i32>, _: u32) -> Result<Vec<NodeStatus>, CallError>;
+        fn health_jobs(&self, _: Option<&str>, _: u32) -> Result<Vec<JobHealth>, CallError>;
+        fn stream_extents(&self, _: u64, _: Option<u64>, _: u32) -> Result<Vec<Extent>, CallError>;
+    }
 }
 
 impl Commands for Native {
@@ -171,6 +206,19 @@ impl Commands for Native {
     fn transfer_stream(&mut self, transfers: &[Transfer]) -> Result<Vec<Answer>, HostError> {
         self.wait(self.host.borrow_mut().transfer_stream(transfers.to_vec()))
     }
+    uncalled! {
+        fn delete_named_streams(&mut self, _: &[String]) -> Result<Vec<Answer>, CallError>;
+        fn delete_named_at(&mut self, _: &str, _: &[StreamEnd]) -> Result<Answer, CallError>;
+        fn http_send(&mut self, _: &Request) -> Result<Response, CallError>;
+        fn http_exchange(&mut self, _: &Request, _: HttpOptions) -> Result<Exchanged, CallError>;
+        fn sql_dialect(&self, _: &str) -> Result<String, sql::Error>;
+        fn sql_query(&self, _: &str, _: &str, _: &[sql::Value]) -> Result<sql::ResultSet, sql::Error>;
+        fn sql_begin(&mut self, _: &str, _: Option<&str>) -> Result<sql::Start, sql::Error>;
+        fn sql_execute(&mut self, _: &str, _: &str, _: &[sql::Value]) -> Result<sql::ResultSet, sql::Error>;
+        fn sql_commit(&mut self, _: &str, _: &[u8]) -> Result<(), sql::Error>;
+        fn sql_rollback(&mut self, _: &str) -> Result<(), sql::Error>;
+        fn sql_autocommit(&mut self, _: &str, _: &str, _: &[sql::Value]) -> Result<sql::ResultSet, sql::Error>;
+    }
 }
 
 impl Storage for Native {
@@ -197,5 +245,24 @@ impl Storage for Native {
     }
     fn delete_orphan(&mut self, ids: &[u64]) -> Result<Vec<DeleteOutcome>, HostError> {
         self.wait(self.host.borrow_mut().delete_orphan(ids.to_vec()))
+    }
+    uncalled! {
+        fn reclaim_parts(&mut self) -> Result<ReclaimedParts, CallError>;
+        fn bucket_put(&mut self, _: &str, _: &[u8]) -> Result<(), CallError>;
+        fn bucket_get(&self, _: &str, _: u64, _: u32) -> Result<Option<Vec<u8>>, CallError>;
+        fn bucket_entries(&self, _: &str, _: Option<&str>, _: u32) -> Result<Vec<BucketEntry>, CallError>;
+        fn bucket_delete(&mut self, _: &str) -> Result<(), CallError>;
+        fn bucket_copy(&mut self, _: &str, _: &str) -> Result<(), CallError>;
+        fn bucket_compose(&mut self, _: &[String], _: &str) -> Result<u64, CallError>;
+        fn read_records(&self, _: u64, _: u64, _: u32) -> Result<RecordPage, CallError>;
+        fn create_stream(&mut self, _: &str, _: &str) -> Result<u64, CallError>;
+        fn append_records(&mut self, _: u64, _: u64, _: &[NewRecord]) -> Result<u64, AppendError>;
+        fn bucket_copy_object(&mut self, _: u64, _: &str) -> Result<Copied, CallError>;
+        fn scan_uploads(&self, _: Option<&str>, _: u32) -> Result<UploadPage, CallError>;
+        fn abort_uploads(&mut self, _: &[Upload]) -> Result<Vec<Answer>, CallError>;
+        fn scan_versions(&self, _: Option<&str>, _: u32) -> Result<VersionPage, CallError>;
+        fn purge_versions(&mut self, _: &[Version]) -> Result<Vec<Answer>, CallError>;
+        fn write_backup(&mut self, _: bool) -> Result<Archive, CallError>;
+        fn prune_backups(&mut self, _: u64) -> Result<u32, CallError>;
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, RunRecord};
-use aedile_ops::runs::request_with_input;
+use aedile_ops::runs::{RunTarget, follow_request};
 use aedile_ops::{Author, Cluster};
 use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_storage::{Store, StoreOptions};
@@ -91,7 +91,18 @@ impl Pair {
     pub async fn run(&self, plugin: &str, input: &Value) -> RunRecord {
         let (cluster, author) = (self.cluster(), Author::new("test", ""));
         let input = input.to_string();
-        let requested = request_with_input(&cluster, plugin, &author, Some(&input), BOUND).await;
+        let requested = follow_request(
+            &cluster,
+            RunTarget::New {
+                plugin,
+                input: Some(&input),
+                author: &author,
+                force: false,
+            },
+            BOUND,
+            &|_| {},
+        )
+        .await;
         requested.expect("a request").run.expect("a run")
     }
 
@@ -147,7 +158,7 @@ async fn start(
         store: Store::open(&storage, StoreOptions::default(), clock()).expect("a store"),
         clock: clock(),
     };
-    Runtime::start_with(options, parts, services)
+    Runtime::start(options, parts, services)
         .await
         .expect("a runtime")
 }

@@ -7,7 +7,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl, Reader, RunRecord};
-use aedile_runtime::{Builtin, Outcome, Parts, PluginSettings, Runtime, RuntimeOptions};
+use aedile_runtime::{Builtin, Outcome, Parts, PluginSettings, Runtime, RuntimeOptions, Services};
 use aedile_state::{Command, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_tests_support::captured::Captured;
@@ -116,8 +116,15 @@ impl Stage {
             store: Store::open(&storage, StoreOptions::default(), clock.clone()).expect("a store"),
             clock,
         };
-        Runtime::run_until_idle(options, parts, None, CancellationToken::new())
-            .await
-            .expect("a pass")
+        Runtime::run_until_idle_with(
+            options,
+            parts,
+            Services::default(),
+            None,
+            CancellationToken::new(),
+        )
+        .await
+        .map(|pass| pass.report)
+        .expect("a pass")
     }
 }

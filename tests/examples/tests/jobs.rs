@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use aedile_engine::{Grants, Limits, Plugin};
 use aedile_ops::Author;
-use aedile_ops::runs::request_with_input;
+use aedile_ops::runs::{RunTarget, follow_request};
 use aedile_runtime::{PicomqApi, Services};
 use aedile_state::{Command, Dialect, ObjectId};
 use aedile_storage::object_key;
@@ -260,9 +260,19 @@ async fn stream_export() {
     pair.wait_for_plugin("stream-export").await;
     let (cluster, author) = (pair.cluster(), Author::new("test", ""));
     let input = Some(r#"{"stream":"/orders"}"#);
-    request_with_input(&cluster, "stream-export", &author, input, Duration::ZERO)
-        .await
-        .unwrap();
+    follow_request(
+        &cluster,
+        RunTarget::New {
+            plugin: "stream-export",
+            input,
+            author: &author,
+            force: false,
+        },
+        Duration::ZERO,
+        &|_| {},
+    )
+    .await
+    .unwrap();
 
     let head = async |end: u64| {
         let offsets = format!("200 OK\r\nPico-Start-Seq: 0\r\nPico-Next-Seq: {end}");

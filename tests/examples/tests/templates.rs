@@ -96,8 +96,6 @@ async fn build_and_run(language: &str, prepare: impl FnOnce(&Path)) {
         (inspection.manifest.name.as_str(), &inspection.imports),
         (NAME, &wanted)
     );
-    // Nodes before 0.1.4 would refuse the module.
-    assert!(!inspection.functions.contains(&"run.current".to_owned()));
 
     let stage = Stage::new();
     let outcome = stage

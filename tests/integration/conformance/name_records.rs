@@ -1,6 +1,6 @@
 //! Decodes the name records that Aedile writes, to their last byte, as each PicoMQ release does.
 
-use aedile_state::internal::names;
+use aedile_state::names;
 use aedile_state::{Command, Dialect, Registry, State, StreamId};
 
 struct Fields<'a>(&'a [u8]);

@@ -4,7 +4,7 @@
 
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::control::{
-    self, Action, ControlError, ModuleRef, Record, StoredModule, Written,
+    self, Action, ControlError, ModuleRef, Record, StoredModule, WriteOutcome,
 };
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::for_each_database;
@@ -73,7 +73,7 @@ async fn concurrent_deploys_have_one_winner(kind: Kind) {
         }))
         .await;
         let won: Vec<usize> = (0..DEPLOYERS)
-            .filter(|&at| ended[at] == Written::Written { number: round + 1 })
+            .filter(|&at| ended[at] == WriteOutcome::Written { number: round + 1 })
             .collect();
         assert_eq!(won.len(), 1, "{ended:?}");
         let (number, stands) = newest(&database).await;
@@ -81,12 +81,12 @@ async fn concurrent_deploys_have_one_winner(kind: Kind) {
         assert_eq!(stands.who, format!("deployer-{}", won[0]));
         for (at, ended) in ended.into_iter().enumerate() {
             match ended {
-                Written::Written { .. } => assert_eq!(at, won[0]),
-                Written::Lost { winner } => {
+                WriteOutcome::Written { .. } => assert_eq!(at, won[0]),
+                WriteOutcome::Lost { winner } => {
                     let winner = winner.unwrap();
                     assert_eq!((winner.number, &winner.record), (number, &stands));
                 }
-                Written::Unchanged { .. } => panic!("deployer {at} wanted something else"),
+                WriteOutcome::Unchanged { .. } => panic!("deployer {at} wanted something else"),
             }
         }
     }
@@ -102,7 +102,7 @@ async fn revision_uses_the_database_clock(kind: Kind) {
     // Whatever the caller says.
     record.at_ms = 7;
     let written = control::write(&log, NAME, 0, record).await.unwrap();
-    assert_eq!(written, Written::Written { number: 1 });
+    assert_eq!(written, WriteOutcome::Written { number: 1 });
     let after = log.database_now().await.unwrap().0;
     let (_, stands) = newest(&database).await;
     assert!((before..=after).contains(&stands.at_ms));
@@ -120,13 +120,13 @@ async fn the_same_setting_twice_writes_nothing(kind: Kind) {
         .unwrap();
     let index = log.view().index;
     let again = control::write(&log, NAME, 1, deployed("bob", 'a')).await;
-    assert_eq!(again.unwrap(), Written::Unchanged { number: 1 });
+    assert_eq!(again.unwrap(), WriteOutcome::Unchanged { number: 1 });
     assert_eq!(log.view().index, index, "a row was appended");
     // Of what was never there, a removal changes nothing either.
     let mut gone = deployed("bob", 'a');
     gone.removed = true;
     let removed = control::write(&log, "other", 0, gone).await.unwrap();
-    assert_eq!(removed, Written::Unchanged { number: 0 });
+    assert_eq!(removed, WriteOutcome::Unchanged { number: 0 });
     assert_eq!(log.view().index, index);
     log.close().await;
 }
@@ -145,7 +145,7 @@ async fn lagging_client_gets_a_conflict(kind: Kind) {
     let ended = control::write(&late, NAME, 1, deployed("bob", 'b'))
         .await
         .unwrap();
-    let Written::Lost { winner } = ended else {
+    let WriteOutcome::Lost { winner } = ended else {
         panic!("{ended:?}");
     };
     let winner = winner.unwrap();
@@ -172,7 +172,7 @@ async fn revisions_are_consecutive_and_immutable(kind: Kind) {
     let ended = control::write(&log, NAME, 1, deployed("bob", 'b'))
         .await
         .unwrap();
-    let Written::Lost { winner } = ended else {
+    let WriteOutcome::Lost { winner } = ended else {
         panic!("{ended:?}");
     };
     let text = winner.unwrap_err().to_string();
@@ -182,7 +182,7 @@ async fn revisions_are_consecutive_and_immutable(kind: Kind) {
     let next = control::write(&log, NAME, 2, deployed("bob", 'b'))
         .await
         .unwrap();
-    assert_eq!(next, Written::Written { number: 3 });
+    assert_eq!(next, WriteOutcome::Written { number: 3 });
     log.close().await;
 }
 

@@ -2,8 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::{ActivityLink, activity_table};
-use aedile_log::{LogOptions, NodeRecord, Reader};
+use aedile_log::{ActivityLink, LogOptions, NodeRecord, Reader, activity_table};
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::logs::{clock, meta_url, open};

@@ -1,7 +1,7 @@
 //! The table of the jobs' health keeps each job's newest row.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use aedile_log::internal::{HealthRow, HealthRows, HealthTable, health_rows};
+use aedile_log::{HealthRow, HealthRows, HealthTable, health_rows};
 use aedile_log::{LogOptions, Reader};
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::for_each_database;

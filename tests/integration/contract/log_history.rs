@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::{
-    Condition, IndexState, RowKind, RunHistory, index_history, record_runs,
+use aedile_log::{
+    Condition, IndexState, Log, LogOptions, RUNS_KEPT, Reader, RowKind, RunHistory, RunRecord,
+    index_history, record_runs,
 };
-use aedile_log::{Log, LogOptions, RUNS_KEPT, Reader, RunRecord};
 use aedile_tests_support::databases::{Cluster, Database, Kind, Pooler, Raw};
 use aedile_tests_support::logs::{BOUND, clock, meta_url, open};
 use aedile_tests_support::wait::until;

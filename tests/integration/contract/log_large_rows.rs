@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use aedile_log::internal::{SnapshotRole, check_snapshot_size, following, snapshot_control};
-use aedile_log::{Answer, LogError, LogHealth, LogOptions, Reader, View};
-use aedile_state::internal::STANDALONE_KEY;
-use aedile_state::{Command, codec};
+use aedile_log::{Answer, LogError, LogHealth, LogOptions, Reader, SnapshotRole, View, following};
+use aedile_state::{Command, STANDALONE_KEY, codec};
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::logs::{
@@ -98,7 +96,7 @@ async fn a_writer_behind_a_short_tail_appends_once(kind: Kind) {
             .unwrap();
     }
     let leader = open(&database.url(), LogOptions::default()).await.unwrap();
-    let control = snapshot_control(&leader);
+    let control = leader.snapshots();
     control.set_role(SnapshotRole::Writer);
     let request = until("the archive is needed", async || control.request()).await;
     assert_eq!(
@@ -171,9 +169,9 @@ async fn a_state_beyond_the_packet_size_is_found_without_a_snapshot() {
     let reader = follower(&database.url()).await;
     let mut view = View::default();
     view.state.apply(&put("a", &half)).unwrap();
-    check_snapshot_size(&reader, &view).await.unwrap();
+    reader.check_snapshot_size(&view).await.unwrap();
     view.state.apply(&put("b", &half)).unwrap();
-    let error = check_snapshot_size(&reader, &view).await.unwrap_err();
+    let error = reader.check_snapshot_size(&view).await.unwrap_err();
     assert!(matches!(error, LogError::TooLarge { .. }), "{error}");
     reader.close().await;
 }

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::OF_REQUEST;
 use aedile_log::{
-    Answer, Log, LogError, LogOptions, NODE_KEPT, NodeRecord, RUNS_KEPT, Reader, RunRecord,
+    Answer, Log, LogError, LogOptions, NODE_KEPT, NodeRecord, OF_REQUEST, RUNS_KEPT, Reader,
+    RunRecord,
 };
 use aedile_state::{Applied, Changes, Command, ObjectId, Rejection, State, StreamId, Value, codec};
 use aedile_tests_support::databases::{Database, Kind};

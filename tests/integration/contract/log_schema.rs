@@ -6,7 +6,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_log::internal::{addresses_of_log, addresses_of_reader};
 use aedile_log::{Log, LogError, LogErrorKind, LogOptions, Reader};
 use aedile_state::State;
 use aedile_tests_support::databases::{Database, Kind, Raw};
@@ -630,7 +629,7 @@ async fn shares_an_address(addresses: &[String], url: &str) -> bool {
         .close()
         .await;
     let reader = Reader::open(&url.parse().unwrap(), &clock()).await.unwrap();
-    let found = addresses_of_reader(&reader);
+    let found = reader.addresses();
     reader.close().await;
     found.iter().any(|address| addresses.contains(address))
 }
@@ -639,7 +638,7 @@ async fn only_clients_of_one_database_share_an_address(kind: Kind) {
     let database = Database::create(kind).await.unwrap();
     let other = Database::create(kind).await.unwrap();
     let log = open(&database.url(), LogOptions::default()).await.unwrap();
-    let addresses = addresses_of_log(&log);
+    let addresses = log.addresses();
     log.close().await;
     assert!(shares_an_address(&addresses, &database.url()).await);
     assert!(!shares_an_address(&addresses, &other.url()).await);

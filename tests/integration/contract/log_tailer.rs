@@ -1,12 +1,9 @@
 //! What the client does with a log that cannot be read on, or that went back.
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
-use aedile_log::internal::{
-    for_term, is_void, mark_settled, reloads, survive_losses, unsettled_loss,
-};
 use aedile_log::{Log, LogError, LogErrorKind, LogHealth, LogOptions};
-use aedile_state::internal::STANDALONE_KEY;
-use aedile_state::{State, codec};
+use aedile_log::{for_term, is_void, mark_settled, reloads, survive_losses, unsettled_loss};
+use aedile_state::{STANDALONE_KEY, State, codec};
 use aedile_tests_support::databases::{Database, Kind, Raw};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::logs::{

@@ -121,7 +121,7 @@ async fn check_reports_each_login_on_mariadb() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
-    const NAMES: [&str; 5] = ["bare", "listing", "crowded", "watcher", "ancient"];
+    const NAMES: [&str; 5] = ["bare", "listing", "crowded", "watcher"];
     let cli = PluginCli::new(Kind::Sqlite).await;
     let closed = Port::reserve().unwrap();
     let url = format!("postgres://jobs:{PASSWORD}@{}/app", closed.address());
@@ -145,15 +145,6 @@ async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
     let log = logs::open(cli.env.url(), LogOptions::default())
         .await
         .unwrap();
-    let ancient = NodeRecord {
-        node: "ancient".to_owned(),
-        started: UnixMillis(0),
-        seen: UnixMillis(0),
-        version: "0.1.3".to_owned(),
-        applied_index: 0,
-        status: json!({"role": "follower", "heartbeat_ms": 3_600_000, "config": {"contends": true}}),
-    };
-    log.records().heartbeat(&ancient).await.unwrap();
     let heartbeats = format!("{:?}", log.records().nodes().await.unwrap());
     for private in [PASSWORD, "127.0.0.1", "other-1"] {
         assert!(!heartbeats.contains(private), "{heartbeats}");
@@ -163,7 +154,7 @@ async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
     let deploy = |grants: &[&str], flags: &[&str]| {
         let module = cli.file("job.wasm", &plugin("job", "1.0.0", grants, None, IDLE));
         let report = cli.json(0, &[&["deploy", &module], flags].concat());
-        ["http-allow", "[databases.", "imports `sql`"].map(|topic| {
+        ["http-allow", "[databases."].map(|topic| {
             let text = notes(&report, topic).concat();
             NAMES
                 .into_iter()
@@ -172,14 +163,14 @@ async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
                 .join(" ")
         })
     };
-    assert_eq!(deploy(&[], &["--dry-run"]), ["", "", ""]);
+    assert_eq!(deploy(&[], &["--dry-run"]), ["", ""]);
     assert_eq!(
         deploy(&["http.send", "sql.query"], &["--dry-run"]),
-        ["bare", "bare listing", "ancient"]
+        ["bare", "bare listing"]
     );
     assert_eq!(
         deploy(&["http.send", "sql.execute"], &["--instance", "eu"]),
-        ["bare listing crowded", "bare", "ancient"]
+        ["bare listing crowded", "bare"]
     );
     assert!(nodes.iter().all(|node| !node.log().contains(PASSWORD)));
 }

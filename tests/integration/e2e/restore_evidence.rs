@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
 
 use aedile_state::{Action, Command, Dialect, Entry, NodeId, Registration, Stream, StreamId};
-use aedile_storage::internal::payload::{is_kafka_batch, kafka_batch};
 use aedile_storage::object_key;
+use aedile_storage::payload::{is_kafka_batch, kafka_batch};
 use aedile_tests_sim::picomq::{Batch, Content, Process, Upload, Wal, Write};
 use aedile_tests_sim::topics::{self, Purpose};
 use aedile_tests_support::databases::Kind;

@@ -6,7 +6,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
-use aedile_storage::internal::{CLUSTER_ID_KEY, wal_prefix};
+use aedile_storage::{CLUSTER_ID_KEY, wal_prefix};
 use aedile_tests_support::binary;
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::guests::modules::Module;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use aedile_storage::internal::CLUSTER_ID_KEY;
+use aedile_storage::CLUSTER_ID_KEY;
 use aedile_tests_support::environment::logged;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_log::View;
-use aedile_runtime::trial::{Subject, TestEnvironment, trial};
+use aedile_runtime::trial::{Subject, TestEnvironment};
 use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_state::{Command, State};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{Import, engine, imports, module};
 use tempfile::TempDir;
+
+use crate::trial::trial;
 
 /// A guest that imports one function, with this manifest.
 fn importing(import: &Import, wants: &[&str]) -> Vec<u8> {

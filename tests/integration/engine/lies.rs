@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::View;
-use aedile_runtime::trial::{Subject, TestEnvironment, Trial, TrialTick, trial};
+use aedile_runtime::trial::{Subject, TestEnvironment, Trial, TrialTick};
 use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_state::State;
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::catalog::inconsistent::{contradicted, fill};
 use aedile_tests_support::guests::{engine, guest};
+
+use crate::trial::trial;
 
 async fn tried(name: &str) -> Trial {
     let directory = tempfile::tempdir().expect("a directory");

@@ -5,7 +5,12 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::View;
-use aedile_runtime::trial::{Stop, Subject, TestEnvironment, Trial, measure, trial};
+use aedile_runtime::Services;
+use aedile_runtime::trial::Scenario;
+use aedile_runtime::trial::TrialError;
+use aedile_runtime::trial::measure_scenario;
+use aedile_runtime::trial::test_scenario;
+use aedile_runtime::trial::{Stop, Subject, TestEnvironment, Trial};
 use aedile_runtime::{OrphanOptions, PluginSettings};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{guest, module};
@@ -87,6 +92,17 @@ async fn tried(tick: &str) -> Trial {
     trial(&fixture.environment, &keyed(tick), 1000)
         .await
         .expect("it loads")
+}
+
+/// Tests a plugin without a scenario, and injects at most `attacks` faults.
+pub(crate) async fn trial(
+    environment: &TestEnvironment,
+    subject: &Subject,
+    attacks: usize,
+) -> Result<Trial, TrialError> {
+    let (services, scenario) = (Services::default(), Scenario::default());
+    let report = test_scenario(environment, subject, attacks, &services, scenario).await?;
+    Ok(report.trial)
 }
 
 #[tokio::test]
@@ -224,9 +240,10 @@ async fn a_tick_is_measured_beside_its_limits() {
     let fixture = fixture();
     let subject = keyed("(if (i32.eqz (call $has_a)) (then (call $put_both)))");
     let measured = async || {
-        measure(&fixture.environment, &subject, 5)
+        measure_scenario(&fixture.environment, &subject, 5, Scenario::default())
             .await
             .expect("it loads")
+            .0
     };
     let (one, two) = (measured().await, measured().await);
     assert!(!one.failed(), "{one:?}");

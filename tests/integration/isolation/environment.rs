@@ -10,7 +10,7 @@ use aedile_lease::{Authority, Keeper, Leadership, LeaseOptions, Term};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::{
     Builtin, Parts, PluginSettings, PluginStatus, Role, Runtime, RuntimeHandle, RuntimeOptions,
-    Status,
+    Services, Status,
 };
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::catalog::inconsistent::{LIVE, RESERVED, contradicted, fill, has_bytes};
@@ -74,7 +74,9 @@ impl TestEnvironment {
             rescan: Duration::from_millis(100),
             ..RuntimeOptions::default()
         };
-        let handle = Runtime::start(options, parts).await.expect("it starts");
+        let handle = Runtime::start(options, parts, Services::default())
+            .await
+            .expect("it starts");
         until(&clock, &handle, "it leads", |status| {
             status.role == Role::Holder && builtins(status).iter().all(|plugin| plugin.ticks > 0)
         })

@@ -3,8 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 
-use aedile_admin::internal::{Api, record_on_this_thread};
-use aedile_admin::{AdminOptions, Token};
+use aedile_admin::{AdminOptions, Api, Token, record_on_this_thread};
 use aedile_state::Dialect::{Base, Retention};
 use aedile_tests_admin::{Contract, Recording, TOKEN};
 use aedile_tests_sim::plan::{Fault, Plan};

@@ -1,6 +1,5 @@
 //! A change reaches the version that is live, whatever its candidate does.
 
-use aedile_log::{Log, NodeRecord};
 use aedile_runtime::Role;
 use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
@@ -301,26 +300,4 @@ fn a_superseded_deploy_does_not_wait_for_a_crashed_node() {
     let waited = deploy(&mut cluster, &job("2.0.0"), "--on-demand --wait 25s");
     assert_eq!(waited["verdict"]["state"], "superseded");
     cluster.wait_for_exit(&removal, 0);
-}
-
-#[test]
-fn a_change_names_the_older_nodes_that_may_not_honour_it() {
-    let (mut cluster, _) = running(&job("1.0.0"));
-    deploy(&mut cluster, &job("2.0.0"), "--canary 10000");
-    assert_eq!(
-        cluster.json(0, "plugin set job --every 2s")["notes"],
-        Value::Null
-    );
-    let old = NodeRecord {
-        node: "old".to_owned(),
-        started: cluster.now(),
-        seen: cluster.now(),
-        version: "0.1.2".to_owned(),
-        applied_index: 0,
-        status: json!({"role": "follower", "heartbeat_ms": 30_000}),
-    };
-    let written = cluster.operate(async move |log: Log, _| log.records().heartbeat(&old).await);
-    written.unwrap();
-    let notes = cluster.json(0, "plugin set job --every 3s")["notes"].to_string();
-    assert!(notes.contains("node old runs Aedile 0.1.2"), "{notes}");
 }

@@ -1,6 +1,6 @@
 //! Every node's API gives the account of the node that runs a plugin.
 
-use aedile_admin::internal::Api;
+use aedile_admin::Api;
 use aedile_runtime::{PluginState, Role};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;

@@ -1,6 +1,6 @@
 //! Commands and every node's API give one account of each job's health, also after restarts.
 
-use aedile_admin::internal::Api;
+use aedile_admin::Api;
 use aedile_runtime::Role;
 use aedile_state::Dialect::Base;
 use aedile_tests_admin::{Contract, TOKEN};

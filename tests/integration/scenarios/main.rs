@@ -27,6 +27,7 @@ mod lost_commits;
 mod many_jobs;
 mod modules;
 mod notices;
+mod older_nodes;
 mod parked;
 mod plugin_files;
 mod plugin_state;

@@ -1,7 +1,7 @@
 //! Requested runs: their ids, attempts, cancellation and outcomes.
 
+use aedile_runtime::control::suspend_runs;
 use aedile_runtime::control::{Action, run_now};
-use aedile_runtime::internal::suspend_runs;
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_sim::world::Server;

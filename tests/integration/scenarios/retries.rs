@@ -1,10 +1,8 @@
 //! A run is repeated under its id.
 
-use aedile_log::{Log, NodeRecord};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;
-use serde_json::json;
 
 use crate::cluster::Cluster;
 
@@ -23,7 +21,7 @@ fn deploy_sound(cluster: &mut Cluster, flags: &str) {
 }
 
 #[test]
-fn a_retry_keeps_its_run_id_and_is_hidden_from_older_nodes() {
+fn a_retry_keeps_its_run_id() {
     let mut cluster = Cluster::new(Base, 4);
     let node = cluster.leading("anna", "");
     deploy(
@@ -34,21 +32,10 @@ fn a_retry_keeps_its_run_id_and_is_hidden_from_older_nodes() {
     let failed = cluster.json(6, "plugin run job --wait")["request"].take();
     cluster.terminate(&node);
     deploy_sound(&mut cluster, "");
-    let old = NodeRecord {
-        node: "elder".to_owned(),
-        started: cluster.now(),
-        seen: cluster.now(),
-        version: "0.1.4".to_owned(),
-        applied_index: 0,
-        status: json!({"role": "follower", "heartbeat_ms": 30_000}),
-    };
-    cluster
-        .operate(async move |log: Log, _| log.records().heartbeat(&old).await)
-        .unwrap();
 
     let retry = format!("runs retry {}", failed["id"].as_str().unwrap());
     let queued = cluster.json(0, &retry);
-    for warning in ["elder", "transaction key", "has changed"] {
+    for warning in ["transaction key", "has changed"] {
         assert_contains(&queued["notes"].to_string(), warning);
     }
     let state = cluster.state();

@@ -1,6 +1,5 @@
 //! `attempts` and `deadline` behave like every other setting, also beside older releases.
 
-use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::{self, Action, revision_key};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
@@ -179,34 +178,6 @@ fn a_builtins_revisions_start_from_its_configured_limits() {
     ] {
         let report = cluster.json(0, &format!("plugin {command}"));
         assert_eq!(report["run_limits"], json!({"attempts": 4}));
-    }
-}
-
-#[test]
-fn older_nodes_are_named_only_if_they_would_not_honour_the_change() {
-    let mut cluster = limited();
-    cluster.aedile(0, "plugin grant job http.send");
-    let old = NodeRecord {
-        node: "elder".to_owned(),
-        started: cluster.now(),
-        seen: cluster.now(),
-        version: "0.1.3".to_owned(),
-        applied_index: 0,
-        status: json!({"role": "follower", "heartbeat_ms": 30_000}),
-    };
-    cluster
-        .operate(async move |log: Log, _| log.records().heartbeat(&old).await)
-        .unwrap();
-    for (flags, is_named) in [
-        ("--attempts 2", true),
-        ("--attempts none --deadline none", false),
-        ("--lease reports", true),
-        ("--fenced", false),
-        (r#"--plugin-config {"days":365}"#, true),
-        ("--lease shared", true),
-    ] {
-        let notes = cluster.json(0, &format!("plugin set job {flags}"))["notes"].to_string();
-        assert_eq!(notes.contains("elder"), is_named, "{flags}");
     }
 }
 

@@ -1,6 +1,5 @@
 //! What the operator configured is what runs, and commands say whose settings they describe.
 
-use aedile_log::{Log, NodeRecord};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::picomq::assert_contains;
 use serde_json::json;
@@ -100,22 +99,10 @@ fn nodes_that_differ_are_reported() {
     cluster.node("c", &format!("{FILE} --no-lease"));
     assert_eq!(cluster.json(0, "status")["warnings"], json!([]));
     cluster.node("b", &format!("{FILE} --orphan-grace=2d --upload-grace=2h"));
-    let old = NodeRecord {
-        node: "old".to_owned(),
-        started: cluster.now(),
-        seen: cluster.now(),
-        version: "0.1.0".to_owned(),
-        applied_index: 0,
-        status: json!({"role": "follower", "heartbeat_ms": 30_000}),
-    };
-    cluster
-        .operate(async move |log: Log, _| log.records().heartbeat(&old).await)
-        .unwrap();
     for command in ["status", "check"] {
         let output = cluster.aedile(0, command);
         for difference in [
-            "version: 0.1.0 on old",
-            "--min-age: 0s on old, 1d on a, unset on b",
+            "--min-age: 1d on a, unset on b",
             "--orphan-grace: 1d on a, 2d on b",
             "--upload-grace: 1d on a, 2h on b",
             "--version-grace: 35d on a, unset on b",

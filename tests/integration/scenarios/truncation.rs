@@ -1,7 +1,7 @@
 //! A standalone log stays within its limits, and loses no row early that the archive lacks.
 
 use aedile_log::Log;
-use aedile_log::internal::{SnapshotRole, snapshot_control};
+use aedile_log::SnapshotRole;
 use aedile_state::Command;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
@@ -23,7 +23,7 @@ fn standalone(flags: &str) -> (Cluster, Process) {
 /// Rewrites a key through a client with this role, one row at a time.
 fn rewrite_as(cluster: &mut Cluster, role: SnapshotRole, rows: usize, bytes: usize) {
     cluster.operate(async move |log: Log, _| {
-        snapshot_control(&log).set_role(role);
+        log.snapshots().set_role(role);
         for row in 0..rows {
             let (key, value) = (format!("size/{bytes}"), vec![row as u8; bytes]);
             log.propose(vec![Command::PutKv { key, value }])

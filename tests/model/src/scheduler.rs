@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_runtime::internal::{
+use aedile_runtime::scheduler::{
     Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Settlement, TickStatus,
     Ticked, Trigger, Work,
 };

@@ -127,7 +127,6 @@ impl Application {
                 (session.claim, session.has_charged, session.pending) = (None, false, None);
                 Ok(Reply::changed(0))
             }
-            other => panic!("the application does not serve {other:?}"),
         };
         self.sessions.insert(id, session);
         reply

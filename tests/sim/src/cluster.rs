@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_engine::Engine;
-use aedile_lease::simulation::internal::route;
+use aedile_lease::simulation::server::route;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{MachineClock, Reading};
@@ -74,12 +74,12 @@ impl Drop for Cluster {
         }
         for url in &self.routes {
             route(url, None);
-            aedile_log::internal::route(url, None);
+            aedile_log::route(url, None);
         }
         aedile_database::simulation::route(None);
-        aedile_runtime::internal::route_http(None);
-        aedile_storage::internal::route(None);
-        aedile_engine::internal::route(None);
+        aedile_runtime::route_http(None);
+        aedile_storage::route(None);
+        aedile_engine::route(None);
     }
 }
 
@@ -247,12 +247,12 @@ impl Cluster {
     pub(crate) fn route(&mut self, url: &str) {
         let shared = self.shared.clone();
         self.routes.insert(url.to_owned());
-        aedile_log::internal::route(url, Some(Arc::new(LogLink(shared.clone()))));
+        aedile_log::route(url, Some(Arc::new(LogLink(shared.clone()))));
         route(url, Some(Arc::new(LeaseLink(shared.clone()))));
         aedile_database::simulation::route(Some(application::connector(shared.clone())));
-        aedile_runtime::internal::route_http(Some(crate::effects::receiver(shared.clone())));
-        aedile_storage::internal::route(Some(bucket::transport(move || shared.caller())));
-        aedile_engine::internal::route(Some(Engine::clone(&self.engine)));
+        aedile_runtime::route_http(Some(crate::effects::receiver(shared.clone())));
+        aedile_storage::route(Some(bucket::transport(move || shared.caller())));
+        aedile_engine::route(Some(Engine::clone(&self.engine)));
     }
 
     fn boot(&mut self, machine: usize) {

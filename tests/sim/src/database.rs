@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_lease::protocol::{Claim, Request, Row};
-use aedile_lease::simulation::internal::Call;
+use aedile_lease::simulation::server::Call;
 use aedile_lease::{LeaseName, frozen_by};
-use aedile_log::internal::HealthRow;
 use aedile_log::simulation::{Failure, Reply, Statement, Term};
 use aedile_log::{
-    DivergenceRecord, LeaseRecord, NodeRecord, PICOMQ_LEASE, RunRecord, Verification,
+    DivergenceRecord, HealthRow, LeaseRecord, NodeRecord, PICOMQ_LEASE, RunRecord, Verification,
 };
 use aedile_state::{Dialect, State};
 use imbl::OrdMap;

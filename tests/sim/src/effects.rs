@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_database::{Statement, Value};
-use aedile_runtime::internal::Receiver;
+use aedile_runtime::Receiver;
 use chrono::DateTime;
 
 use crate::world::{Server, Shared, World};

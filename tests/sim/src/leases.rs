@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_lease::protocol::{Request, Row};
 use aedile_lease::simulation::Failure;
-use aedile_lease::simulation::internal::{Call, Server as LeaseServer};
+use aedile_lease::simulation::server::{Call, Server as LeaseServer};
 use aedile_lease::{LeaseName, RESERVED, frozen_by};
 use async_trait::async_trait;
 

@@ -2,17 +2,15 @@
 //! built-in plugins.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{ManualClock, SharedClock, UnixMillis};
 use aedile_engine::{Engine, EngineOptions, Plugin};
-use aedile_lease::simulation::internal::route;
+use aedile_lease::simulation::server::route;
 use aedile_lease::{Keeper, LeaseOptions};
-use aedile_log::internal::HealthRow;
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
-use aedile_log::{Log, LogOptions, NodeRecord, RunRecord, Verification};
+use aedile_log::{HealthRow, Log, LogOptions, NodeRecord, RunRecord, Verification};
 use aedile_runtime::{
     Builtin, Observer, OrphanOptions, Parts, PicomqApi, Retries, Runtime, RuntimeOptions, Services,
 };
@@ -22,13 +20,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::acts::Act;
 use crate::bucket::{self, FOREIGN, OWN};
-use crate::commands;
 use crate::leases::LeaseLink;
 use crate::operator::deployable;
 use crate::plan::{Module, ORPHAN_GRACE, Plan};
 use crate::protections::{SESSION_TTL, SESSIONS};
 use crate::world::{Port, Server, Shared, World};
-use crate::{leftovers, topics};
+use crate::{commands, leftovers, topics};
 
 /// The built-in plugins that are enabled by default.
 pub(crate) const DEFAULTS: [&str; 4] = ["backup", "cleaner", "expiry", "parts"];
@@ -427,7 +424,7 @@ async fn start(
             LazyLock::new(|| PicomqApi::new("http://127.0.0.1:1", None).expect("a valid URL"));
         services.picomq = Some(API.clone());
     }
-    let handle = Runtime::start_with(options, parts, services).await.ok()?;
+    let handle = Runtime::start(options, parts, services).await.ok()?;
     let runtime = handle.observer();
     window.show(Some(Seen { log, runtime }));
     Some(handle)

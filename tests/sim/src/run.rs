@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_lease::LeaseName;
 use aedile_log::LogHealth;
 use aedile_log::simulation::Statement;
-use aedile_runtime::internal::cluster_plugins;
+use aedile_runtime::control::cluster_plugins;
 use aedile_runtime::{LeaseStatus, Role};
 
 use crate::cluster::{Cluster, Order};

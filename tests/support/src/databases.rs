@@ -30,7 +30,6 @@ pub use server::{Server, with_servers};
 
 /// A failure to set up a test database.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum DatabaseError {
     /// PostgreSQL is neither running nor installed.
     #[error(

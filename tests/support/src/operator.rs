@@ -7,7 +7,7 @@ use std::time::Duration;
 pub use crate::guests::modules::{Module, noter};
 use aedile_log::{Log, LogOptions, RUNS_KEPT, RunRecord};
 use aedile_runtime::control::{
-    self, Action, ModuleRef, Record, Revision, StoredModule, Written, run_now,
+    self, Action, ModuleRef, Record, Revision, StoredModule, WriteOutcome, run_now,
 };
 use aedile_runtime::{PluginStatus, Status};
 use aedile_storage::{Store, StoreOptions};
@@ -118,7 +118,7 @@ impl Operator {
     /// Writes a revision.
     pub async fn write(&self, name: &str, previous: u64, record: Record) -> u64 {
         match control::write(&self.log, name, previous, record).await {
-            Ok(Written::Written { number }) => number,
+            Ok(WriteOutcome::Written { number }) => number,
             other => panic!("a revision of {name} was not written: {other:?}"),
         }
     }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use aedile_state::internal::{Description, names};
-use aedile_state::{Command, Dialect};
+use aedile_state::{Command, Description, Dialect, names};
 use serde_json::Value;
 use tokio::task::JoinSet;
 

@@ -52,14 +52,6 @@ fn every_item_is_documented_and_versioned() {
                 before.iter().any(|line| line.starts_with("/// ")),
                 "{path}: `{line}` has no doc comment (`///`)"
             );
-            // The package's version never changes, because JavaScript plugins import it by name.
-            assert!(
-                !line.contains(": func(")
-                    || before
-                        .iter()
-                        .any(|line| line.starts_with("/// Since Aedile ")),
-                "{path}: `{line}` does not say which version of Aedile introduced it"
-            );
             if kind == Item::Versioned {
                 versioned += 1;
                 assert!(

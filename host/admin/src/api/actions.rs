@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use aedile_ops::controls::STOP_TIMEOUT;
-use aedile_ops::internal::{Effect, change_notice, no_preview, previewed_revision};
 use aedile_ops::rollout::await_stop_on;
+use aedile_ops::standalone::{Effect, change_notice};
 use aedile_ops::task::{Failure, Task};
-use aedile_ops::{Author, Change, Difference, Edit, Editor, Error, Outcome};
-use aedile_runtime::control;
-use aedile_runtime::internal::{own_heartbeat, own_run_limits};
+use aedile_ops::{
+    Author, Change, Difference, Edit, Editor, Error, Outcome, no_preview, previewed_revision,
+};
 use aedile_runtime::plan::NotExercised;
+use aedile_runtime::{control, own_heartbeat, own_run_limits};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -205,7 +206,7 @@ pub(super) fn editor<'a>(
     author: &'a Author,
 ) -> Result<Editor<'a>, Problem> {
     require_plugin(app, name)?;
-    let defaults = app.observer.by_itself(name);
+    let defaults = app.observer.builtin_defaults(name);
     let run_limits = own_run_limits(&app.observer, name);
     let editor = Editor::new(app.observer.log(), name, author, defaults)?;
     Ok(editor.with_default_run_limits(run_limits))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aedile_ops::internal::RunSearch;
+use aedile_ops::runs::RunSearch;
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
 use aedile_runtime::runs::deletions;
 use aedile_state::ObjectId;

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
-use aedile_ops::internal::{HealthCounts, SchedulePreview};
 use aedile_ops::runs::HeldRun;
-use aedile_runtime::control::WaitReason;
-use aedile_runtime::internal::{ClusterPlugin, HealthState, JobHealth, latest_number};
-use aedile_runtime::{PluginState, Wanted};
+use aedile_ops::{HealthCounts, SchedulePreview};
+use aedile_runtime::control::{ClusterPlugin, WaitReason, latest_number};
+use aedile_runtime::{HealthState, JobHealth, PluginState, Wanted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use aedile_ops::Outcome;
-use aedile_ops::internal::Effect;
 use aedile_ops::keys::{self, KeyChange, KeyList, KeyValue, Keys};
+use aedile_ops::standalone::Effect;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::Deserialize;

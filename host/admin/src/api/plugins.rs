@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aedile_ops::internal::{Candidate, PluginVersions, Version};
+use aedile_ops::overview::{Candidate, PluginVersions, Version};
 use aedile_ops::runs::HeldRun;
-use aedile_runtime::control::{self, Damaged, Record};
-use aedile_runtime::internal::{
-    ClusterPlugin, Heartbeat, JobHealth, RunningSettings, is_loaded, own_heartbeat, own_run_limits,
+use aedile_runtime::control::{self, ClusterPlugin, Damaged, Record, RunningSettings};
+use aedile_runtime::{
+    Heartbeat, JobHealth, PluginStatus, RunLimits, is_loaded, own_heartbeat, own_run_limits,
 };
-use aedile_runtime::{PluginStatus, RunLimits};
 use axum::extract::{Extension, State};
 use axum::response::Response;
 use serde::Serialize;
@@ -114,7 +113,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             None => Some(&own),
             Some(_) => others.iter().find(|other| other.status.node == plugin.node),
         });
-        let builtin = app.observer.by_itself(&name);
+        let builtin = app.observer.builtin_defaults(&name);
         let builtin = builtin
             .as_ref()
             .map(|record| (record, own_run_limits(&app.observer, &name)));

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use aedile_ops::Report;
-use aedile_ops::internal::SchedulePreview;
 use aedile_ops::keys::{KeyList, KeyValue};
 use aedile_ops::recovery::{Backups, DeletedStreams, Undelete, UndeleteReport};
 use aedile_ops::runs::RequestedRun;
 use aedile_ops::task::{Checked, Explanation, Exported};
+use aedile_ops::{Report, SchedulePreview};
 use aedile_runtime::Counted;
 use aedile_runtime::explain::Explained;
 use aedile_runtime::parked::ParkedList;

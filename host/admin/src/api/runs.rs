@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use aedile_log::RunRecord;
-use aedile_ops::internal::RunSearch;
-use aedile_runtime::Reclaimed;
-use aedile_runtime::internal::{RunDetail, RunOutcome, RunTrigger};
+use aedile_ops::runs::RunSearch;
 use aedile_runtime::runs::{Choice, Run};
+use aedile_runtime::{Reclaimed, RunDetail, RunOutcome, RunTrigger};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};

@@ -5,8 +5,10 @@ use std::time::Duration;
 use aedile_engine::series;
 use aedile_log::LogHealth;
 use aedile_runtime::control::Uncommitted;
-use aedile_runtime::internal::{HealthState, JobHealth, archive_health, are_parts_blocked};
-use aedile_runtime::{PluginState, PluginStatus, ReclaimedTotals, Role};
+use aedile_runtime::{
+    HealthState, JobHealth, PluginState, PluginStatus, ReclaimedTotals, Role, archive_health,
+    are_parts_blocked,
+};
 
 use super::page::Page;
 use super::process;

@@ -1,7 +1,7 @@
 //! `aedile store` and `aedile clock accept`.
 
+use aedile_ops::Subject;
 use aedile_ops::describe;
-use aedile_ops::internal::Subject;
 use aedile_storage::{StorageUri, Store};
 
 use crate::commands::control::author;
@@ -31,7 +31,7 @@ pub(crate) async fn store(config: &Config) -> anyhow::Result<Exit> {
         result => result?,
     };
     let controls = cluster.controls(&author);
-    let confirming = controls.confirm_store_with_listing(alias);
+    let confirming = controls.confirm_store(alias);
     let (confirmed, listing) =
         progress::during(&cluster.clock, "listing", confirming, || None).await?;
     if json {
@@ -74,7 +74,7 @@ async fn new_cluster(config: &Config) -> anyhow::Result<Exit> {
         return Err(config.invalid(settings::ALIAS, reason.to_owned()).into());
     }
     let cluster = commands::recovery::cluster(config)?;
-    let created = aedile_ops::internal::new_cluster(&cluster, &author).await?;
+    let created = aedile_ops::standalone::new_cluster(&cluster, &author).await?;
     if json {
         output::json(&created)?;
         return Ok(Exit::Ok);

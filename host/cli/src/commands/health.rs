@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_ops::runs::HeldRun;
-use aedile_runtime::internal::{HealthState, JobHealth};
+use aedile_runtime::{HealthState, JobHealth};
 
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};

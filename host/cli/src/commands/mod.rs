@@ -36,12 +36,10 @@ mod watch;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_log::View;
-use aedile_log::internal::following;
-use aedile_log::{NodeRecord, Reader};
+use aedile_log::{NodeRecord, Reader, View, following};
 use aedile_ops::Cluster;
-use aedile_ops::internal::Overview;
-use aedile_runtime::internal::Refusal;
+use aedile_ops::overview::Overview;
+use aedile_runtime::admission::Refusal;
 use aedile_state::State;
 
 use crate::config::Config;
@@ -77,7 +75,7 @@ async fn with_reader<T>(
     config: &Config,
     work: impl AsyncFnOnce(&Reader) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    aedile_ops::internal::with_reader(reader(config, &clock()), work).await
+    aedile_ops::with_reader(reader(config, &clock()), work).await
 }
 
 /// As [`with_reader`], for work that reads several views.
@@ -86,7 +84,7 @@ async fn with_following_reader<T>(
     work: impl AsyncFnOnce(&Reader) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let open = async { reader(config, &clock()).await.map(following) };
-    aedile_ops::internal::with_reader(open, work).await
+    aedile_ops::with_reader(open, work).await
 }
 
 /// Reads what the database says about the nodes and their plugins.

@@ -1,7 +1,7 @@
 //! Stops a command whose database URL leads to another cluster's schema.
 
 use aedile_ops::ErrorKind;
-use aedile_ops::internal::check_own_schema;
+use aedile_ops::standalone::check_own_schema;
 
 use crate::config::{Config, Source};
 use crate::{commands, settings};

@@ -1,9 +1,8 @@
 //! `aedile plan`: what a pass would do now. Writes nothing.
 
 use aedile_ops::Node;
-use aedile_ops::internal::{Listing, Subject, plan_with_reports};
-use aedile_runtime::internal::PlannedPass;
-use aedile_runtime::plan::{LeftObject, PlanTotals, PlannedCommand};
+use aedile_ops::{Listing, Subject};
+use aedile_runtime::plan::{LeftObject, PlanTotals, PlannedCommand, PlannedPass};
 use aedile_runtime::{Plan, Reclaimed};
 
 use crate::commands::in_force::InForce;
@@ -36,7 +35,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     node.engine = config.engine()?;
     node.compile = config.compile();
     node.dialect = commands::dialect::options(config)?;
-    let planned = Box::pin(plan_with_reports(node));
+    let planned = Box::pin(node.plan_pass());
     let (pass, listing) = progress::during(&clock, "planning", planned, || None).await?;
     if json {
         in_force.json(&pass)?;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
-use aedile_ops::format;
-use aedile_ops::internal::{Overview, Subject, listed_jobs};
-use aedile_runtime::PluginStatus;
-use aedile_runtime::internal::{ClusterPlugin, JobHealth};
+use aedile_ops::overview::Overview;
+use aedile_ops::{Subject, format, listed_jobs};
+use aedile_runtime::control::ClusterPlugin;
+use aedile_runtime::{JobHealth, PluginStatus};
 use anyhow::Context;
 use serde::Serialize;
 use serde_json::json;
@@ -17,10 +17,9 @@ use crate::commands::status::word;
 use crate::commands::{self, health, node_status, supply};
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::{builtins, settings};
+use crate::{builtins, output, settings};
 
 /// A plugin on a node.
 #[derive(Clone, Debug, Serialize)]

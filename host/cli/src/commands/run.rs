@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_admin::Listener;
-use aedile_ops::internal::{Listing, Subject};
-use aedile_ops::{Logins, Node};
-use aedile_runtime::internal::{PassReport, StopProgress, run_pass};
+use aedile_ops::{Listing, Logins, Node, Subject};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{Observer, Outcome, Parts, Reclaimed, Runtime, RuntimeOptions};
+use aedile_runtime::{
+    Observer, Outcome, Parts, PassReport, Reclaimed, Runtime, RuntimeOptions, StopProgress,
+    run_pass,
+};
 use aedile_storage::{StorageUri, StoreOptions};
 use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
@@ -65,8 +66,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
         orphans: config.orphans()?,
         heartbeat: config.heartbeat()?.unwrap_or(defaults.heartbeat),
         #[cfg(feature = "simulation")]
-        seed: crate::simulation::process()
-            .map(|process| aedile_runtime::internal::nonce(&process.clock())),
+        seed: crate::simulation::process().map(|process| aedile_runtime::nonce(&process.clock())),
         ..defaults
     };
     options.validate()?;
@@ -220,7 +220,7 @@ async fn serve(
     };
     let logins = Logins::new(&setup.url, &opened);
     let access = reload::Access::of(&setup, config)?;
-    let handle = Runtime::start_with(setup.runtime, opened, setup.services).await?;
+    let handle = Runtime::start(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
     supervision.watch(&observer);
     let reload = reload::follow(leaf, config, access, supervision.hangup.as_mut());

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_log::internal::RunHistory;
-use aedile_log::{LogError, Reader, RunRecord};
-use aedile_ops::internal::{Listing, RunSearch, Subject, known_plugins};
-use aedile_runtime::Reclaimed;
+use aedile_log::{LogError, Reader, RunHistory, RunRecord};
+use aedile_ops::runs::{RunSearch, known_plugins};
+use aedile_ops::{Listing, Subject};
 use aedile_runtime::activity::{self, LogLine, Running};
-use aedile_runtime::internal::{Items, RunDetail, RunTrigger};
 use aedile_runtime::runs::{Choice, Run};
+use aedile_runtime::{Items, Reclaimed, RunDetail, RunTrigger};
 use serde_json::{Value, json};
 
 use crate::commands::{self, LISTED};

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 
-use aedile_sql::internal::run_sqlite_script;
+use aedile_sql::run_sqlite_script;
 
 use crate::config::ConfigError;
 use crate::exit::Exit;

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use aedile_ops::internal::default_run_limits;
-use aedile_ops::{Deploy, FileSettings};
-use aedile_runtime::internal::read_with_defaults;
-use aedile_runtime::source::SettingsFile;
+use aedile_ops::{Deploy, FileSettings, default_run_limits};
+use aedile_runtime::source::{SettingsFile, read_with_defaults};
 use aedile_runtime::{PluginSettings, RunLimits};
 
 use crate::config::{Config, ConfigError, Source};

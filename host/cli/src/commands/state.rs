@@ -1,14 +1,13 @@
 //! `aedile state`: a summary of the metadata.
 
-use aedile_ops::internal::{Listing, Subject};
+use aedile_ops::{Listing, Subject};
 use aedile_runtime::Counted;
 
-use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
 use crate::output::{self, format};
-use crate::settings;
+use crate::{commands, settings};
 
 /// Prints the counts.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {

@@ -2,14 +2,12 @@
 
 use std::cmp::Reverse;
 
-use aedile_ops::internal::{Subject, describe_counts};
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
-use aedile_runtime::internal::HealthState;
-use aedile_runtime::{PluginState, PluginStatus, Role, Status, Wanted, WantedState};
+use aedile_ops::{Subject, describe_counts};
+use aedile_runtime::{HealthState, PluginState, PluginStatus, Role, Status, Wanted, WantedState};
 use aedile_storage::Store;
 
-use crate::commands::lease;
-use crate::commands::{self, LISTED, SHARED_LEASE, health, in_force, watch};
+use crate::commands::{self, LISTED, SHARED_LEASE, health, in_force, lease, watch};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -76,7 +74,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let reading = commands::with_following_reader(config, async |reader| {
         let (own, cluster) = (in_force::own_plugins(config), commands::database(config)?);
         let runs = extent.runs_read();
-        Ok(ClusterStatus::read_with_store(reader, runs, &own, Some(&cluster)).await?)
+        Ok(ClusterStatus::read(reader, runs, &own, Some(&cluster)).await?)
     });
     let mut found = progress::during(&clock, "reading the database", reading, || None).await?;
     if let Ok(uri) = config.storage() {
@@ -466,7 +464,7 @@ fn deployed(status: &Status, lines: &mut Vec<String>) {
                 plugin.name
             ));
             if let Some(reason) = awaits_promotion {
-                let awaited = aedile_runtime::internal::awaited_promotion(&plugin.name, reason);
+                let awaited = aedile_runtime::control::awaited_promotion(&plugin.name, reason);
                 lines.push(format!(
                     "plugin {}: the canary waits for {awaited}",
                     plugin.name

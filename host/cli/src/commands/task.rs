@@ -75,6 +75,5 @@ async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
             config.set(settings::SAVE, "true".to_owned());
             usage::run(&config).await.map(drop)
         }
-        _ => anyhow::bail!("this build does not support the requested task"),
     }
 }

@@ -6,14 +6,12 @@
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
-use aedile_log::internal::following;
-use aedile_log::{LogError, LogErrorKind, Reader};
+use aedile_log::{LogError, LogErrorKind, Reader, following};
 use aedile_ops::Cluster;
 use aedile_ops::status::ClusterStatus;
 use serde_json::{Value, json};
 
-use crate::commands::{self, SHARED_LEASE};
-use crate::commands::{in_force, status};
+use crate::commands::{self, SHARED_LEASE, in_force, status};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::screen::Screen;
@@ -44,8 +42,7 @@ impl Watch<'_> {
             None => following(commands::reader(self.config, &self.clock).await?),
         };
         let own = in_force::own_plugins(self.config);
-        let report =
-            ClusterStatus::read_with_store(&reader, self.limit, &own, Some(&self.cluster)).await?;
+        let report = ClusterStatus::read(&reader, self.limit, &own, Some(&self.cluster)).await?;
         self.reader = Some(reader);
         Ok(report)
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use aedile_runtime::internal::module_of;
+use aedile_runtime::control::module_of;
 use aedile_runtime::{PluginSettings, RunLimits};
-use aedile_storage::internal::typo_distance;
+use aedile_storage::typo_distance;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

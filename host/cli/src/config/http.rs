@@ -1,7 +1,7 @@
 //! The settings of the plugins' HTTP requests.
 
 use aedile_runtime::HttpAccess;
-use aedile_runtime::internal::{HttpProxy, set_http_proxy};
+use aedile_runtime::{HttpProxy, set_http_proxy};
 
 use super::{Config, ConfigError};
 use crate::settings;

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use aedile_storage::internal::{create_file, create_private_directory};
+use aedile_storage::{create_file, create_private_directory};
 
 use super::{Config, ConfigError, Source, file, misspelt_variables};
 use crate::output::shell::quoted;

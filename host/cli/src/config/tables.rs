@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use aedile_runtime::internal::check_secret_name;
-use aedile_runtime::{DatabaseEntry, RuntimeError};
+use aedile_runtime::{DatabaseEntry, RuntimeError, check_secret_name};
 
 use super::{ConfigError, Source, databases, named_secrets, nearest};
 

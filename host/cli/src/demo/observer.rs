@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_log::{NodeRecord, Reader};
-use aedile_ops::internal::with_reader;
+use aedile_ops::with_reader;
 use tokio::io::AsyncReadExt;
 
 use crate::commands::{SHARED_LEASE, node_status};

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use aedile_clock::SharedClock;
 use aedile_lease::LeaseOptions;
 use aedile_log::Reader;
-use aedile_ops::internal::with_reader;
+use aedile_ops::with_reader;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

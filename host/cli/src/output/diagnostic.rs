@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use aedile_engine::internal::{rewrite_strings, shorten};
+use aedile_engine::{rewrite_strings, shorten};
 
 use crate::secrets;
 

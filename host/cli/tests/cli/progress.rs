@@ -63,7 +63,7 @@ fn waiting_for_the_nodes_shows_progress() {
     // A running node that never applies the change.
     cluster.sql(
         "INSERT INTO aedile_node (node, started_ms, seen_ms, version, applied_idx, status) \
-         VALUES ('anna', 0, unixepoch() * 1000, '0.1.0', 0, '{}')",
+         VALUES ('anna', 0, unixepoch() * 1000, '0.2.0', 0, '{}')",
     );
     let disable = format!("plugin disable cleaner --wait 20s {}", cluster.meta());
     shows(&cluster, &disable, "\rwaiting for the nodes, 1.0 s");

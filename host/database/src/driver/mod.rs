@@ -7,8 +7,7 @@ pub(crate) mod sqlite;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::Syntax;
-use aedile_sql::internal::Catalog;
+use aedile_sql::{Catalog, Syntax};
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 

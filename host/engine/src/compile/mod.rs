@@ -17,7 +17,6 @@ pub(crate) const LARGE_BYTES: usize = 1 << 20;
 
 /// Where modules are compiled, and where their code is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CompileOptions {
     /// A private directory for compiled code, which is created if need be. It is not used if it
     /// cannot be created or others can write to it. By default it is `aedile` in the user's cache

@@ -3,7 +3,7 @@
 //! Each request is one text query, because the driver cannot prepare multiple statements.
 //! Each statement autocommits, so a failure never leaves a transaction open.
 
-use aedile_sql::internal::with_remedy;
+use aedile_sql::with_remedy;
 use aedile_sql::{MysqlServer, Syntax, mariadb};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnection, MySqlRow};

@@ -1,4 +1,4 @@
-//! A simulated database with any number of lease rows. Unstable: only for Aedile's simulator.
+//! A simulated database with any number of lease rows.
 //!
 //! It is found by URL, so keepers, groups and freezers start as they do in production.
 
@@ -17,7 +17,6 @@ use crate::protocol::{Request, Row};
 
 /// A request about one lease.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Call {
     /// The row.
     pub lease: LeaseName,

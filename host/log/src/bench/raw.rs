@@ -129,6 +129,6 @@ async fn connect_postgres(url: &PostgresUrl) -> Result<PgConnection, sqlx::Error
 fn refused(url: &str, error: &sqlx::Error) -> LogError {
     LogError::Unreachable {
         url: url.to_owned(),
-        reason: aedile_sql::internal::with_remedy(error),
+        reason: aedile_sql::with_remedy(error),
     }
 }

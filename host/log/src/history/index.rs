@@ -14,7 +14,6 @@ const LONGEST_RETRY: Duration = Duration::from_secs(600);
 
 /// Whether the history has its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IndexState {
     /// Queries can use it.
     Usable,

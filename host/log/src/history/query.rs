@@ -4,7 +4,6 @@ use aedile_clock::UnixMillis;
 
 /// A kind of row in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RowKind<'a> {
     /// The runs of one plugin, or of all.
     Runs(Option<&'a str>),
@@ -18,7 +17,6 @@ pub enum RowKind<'a> {
 
 /// A test of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Condition<'a> {
     /// It has this id.
     Id(i64),
@@ -40,7 +38,6 @@ pub enum Condition<'a> {
 
 /// The rows of one kind that meet all conditions.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct HistoryQuery<'a> {
     pub(crate) kind: RowKind<'a>,
     pub(crate) conditions: &'a [Condition<'a>],

@@ -15,7 +15,6 @@ const PAGE: usize = 500;
 /// No query returns more than [`RUNS_KEPT`] rows of one name. One with conditions can still find a
 /// row that is about to be pruned.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum RunHistory<'a> {
     /// Through a log client.
     Records(&'a Records),

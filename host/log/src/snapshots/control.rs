@@ -7,7 +7,6 @@ use aedile_clock::watch;
 
 /// A client's part in truncating a standalone log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SnapshotRole {
     /// It knows of no other client, and enforces the row limit.
     #[default]
@@ -20,7 +19,6 @@ pub enum SnapshotRole {
 
 /// Rows that must be archived before the log can return to its byte limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ArchiveRequest {
     /// The index of the last of them.
     pub index: u64,
@@ -30,7 +28,6 @@ pub struct ArchiveRequest {
 
 /// The handle of a client's snapshot task. Clones share it.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SnapshotControl(pub(super) Arc<Shared>);
 
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 use tokio::task::JoinHandle;
 
 use self::policy::Limits;

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 
 use super::SnapshotRole;
 use crate::store::RowSize;

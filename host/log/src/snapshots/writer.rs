@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, mutant, watch};
-use aedile_state::internal::key_bytes;
+use aedile_state::key_bytes;
 
 use super::policy::{Facts, Limits, SnapshotStep, decide};
 use super::{ArchiveRequest, Offer, SnapshotControl, Source};

@@ -45,7 +45,7 @@ pub(crate) enum Access {
 /// Where a connection has found the database.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Location {
-    /// As [`crate::internal::addresses_of_log`].
+    /// As [`crate::Log::addresses`].
     pub(crate) addresses: Vec<String>,
     /// The PostgreSQL schema that has the log, or in which it would be created.
     pub(crate) schema: Option<String>,

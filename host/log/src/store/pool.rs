@@ -11,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{Elapsed, SharedClock};
-use aedile_sql::internal::with_remedy;
+use aedile_sql::with_remedy;
 use sqlx::{Connection, Database};
 use tokio::sync::{Semaphore, SemaphorePermit};
 

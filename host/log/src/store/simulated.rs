@@ -153,7 +153,6 @@ pub trait Database: Send + Sync + 'static {
     }
 
     /// The database's address. Override this if a simulation has several databases.
-    #[doc(hidden)]
     fn address(&self) -> String {
         URL.to_owned()
     }
@@ -174,7 +173,6 @@ pub trait Database: Send + Sync + 'static {
     }
 
     /// Adds runs. Override this to add them atomically in one request, as a real database does.
-    #[doc(hidden)]
     async fn add_runs(&self, runs: Vec<RunRecord>) -> Result<(), Failure> {
         for (added, run) in runs.into_iter().enumerate() {
             let reply = self.carry_out(Statement::Run(run)).await;
@@ -184,25 +182,21 @@ pub trait Database: Send + Sync + 'static {
     }
 
     /// Deletes the runs with these ids, and returns how many existed.
-    #[doc(hidden)]
     async fn delete_runs(&self, _ids: Vec<i64>) -> Result<u64, Failure> {
         Ok(0)
     }
 
     /// Reads the jobs' health. By default none is kept.
-    #[doc(hidden)]
     async fn health(&self) -> Result<Vec<HealthRow>, Failure> {
         Ok(Vec::new())
     }
 
     /// Stores each row, unless its job has one with the same or a higher serial.
-    #[doc(hidden)]
     async fn put_health(&self, _rows: Vec<HealthRow>) -> Result<(), Failure> {
         Ok(())
     }
 
     /// Deletes a job's row if it has this serial.
-    #[doc(hidden)]
     async fn delete_health(&self, _plugin: String, _serial: i64) -> Result<(), Failure> {
         Ok(())
     }

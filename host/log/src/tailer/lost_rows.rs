@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_state::internal::{Mode, STANDALONE_KEY};
+use aedile_state::{Mode, STANDALONE_KEY};
 
 use super::Tailer;
 use crate::applier::Applier;

@@ -1,16 +1,12 @@
 //! Says what a draft changes for the live version, and writes it.
 
 use aedile_clock::{Mutant, mutant};
-use aedile_log::internal::{HealthRows, HealthTable};
+use aedile_log::{HealthRows, HealthTable};
 use aedile_runtime::RunLimits;
 use aedile_runtime::control::{
-    self, Action, ControlError, Record, Revision, WriteOutcome, missing_grants,
-};
-use aedile_runtime::internal::applicable_run_limits;
-use aedile_runtime::internal::{
-    KnownFacts, Repetition, Versions, WriteOptions, inherit_last_run, last_begun_time,
-    last_run_time, reconfigures_effects, record_cancellations, requested_grants, write_keys,
-    write_revision,
+    self, Action, ControlError, KnownFacts, Record, Repetition, Revision, Versions, WriteOptions,
+    WriteOutcome, inherit_last_run, last_begun_time, last_run_time, missing_grants,
+    record_cancellations, requested_grants, write_keys, write_revision,
 };
 
 use crate::change::module_use::Reservation;
@@ -89,13 +85,9 @@ impl Editor<'_> {
         report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();
         if let (Some(live), Some(next)) = (&live, &next) {
-            let has_other_lease = |record: &Record| record.lease != live.record.lease;
-            report.changes_lease = has_other_lease(&next.record)
-                || (report.record.action == Action::Deploy && has_other_lease(&report.record));
             report
                 .notes
                 .extend(dropped_limits(report.previous_run_limits, &report.record));
-            report.reconfigures_effects = reconfigures_effects(&live.record, &report.record);
             let has_attempts = live
                 .run_limits
                 .attempts
@@ -266,6 +258,6 @@ fn conflict(attempt: Report, winner: Result<Revision, control::Damaged>) -> Erro
 
 /// A note if the deadline in `before` has no meaning for the schedule of `after`.
 fn dropped_limits(before: RunLimits, after: &Record) -> Option<String> {
-    let kept = applicable_run_limits(before, &after.schedule.settings());
+    let kept = before.applicable_to(&after.schedule.settings());
     (kept != before).then(|| "`deadline` is cleared, because it needs a cron schedule".to_owned())
 }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aedile_runtime::control::{self, Action, Record, Revision};
-use aedile_runtime::internal::is_pruning;
+use aedile_runtime::control::{self, Action, Record, Revision, is_pruning};
 use aedile_state::State;
 
 use crate::change::revoke::KEY_PREFIX;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::{EngineOptions, Grant};
-use aedile_runtime::control::{self, Action, ModuleRef, Record};
-use aedile_runtime::internal::{
-    Lineage, REHEARSAL, instance_name, instance_of, state_version, waiting_runs,
+use aedile_runtime::archive::{Lineage, REHEARSAL};
+use aedile_runtime::control::{
+    self, Action, ModuleRef, Record, instance_name, instance_of, state_version, waiting_runs,
 };
 use aedile_runtime::{RunLimits, ScheduleSettings};
 use aedile_storage::Store;

@@ -16,7 +16,6 @@ const MAX_TABLE_PATH: usize = 256;
 /// A setting that differs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Difference {
     /// Its path, such as `config.rules`. A list is one value.
     pub key: String,

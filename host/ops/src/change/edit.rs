@@ -3,18 +3,17 @@
 use aedile_clock::{Mutant, SharedClock, mutant};
 use aedile_log::Log;
 use aedile_runtime::control::{
-    self, Action, ChangeError, ControlError, Current, Record, RequestedRun, Revision,
-};
-use aedile_runtime::internal::{
-    KnownFacts, Repetition, RetriedRun, RunStage, UnfinishedRun, force_new_run, is_plugin_name,
-    requested_grants, run_in_doubt, submit_run, waiting_runs, write_keys,
+    self, Action, ChangeError, ControlError, Current, KnownFacts, Record, Repetition, RequestedRun,
+    RetriedRun, Revision, RunStage, UnfinishedRun, force_new_run, is_plugin_name, requested_grants,
+    run_in_doubt, submit_run, waiting_runs, write_keys,
 };
 use aedile_runtime::{DatabaseAccess, PluginSettings, RunLimits};
 
 use crate::change::nodes::LiveNodes;
 use crate::change::report::{VersionRole, added_destructive};
 use crate::change::version_settings::VersionSettings;
-use crate::change::{local, older_nodes, rollback};
+use crate::change::{local, rollback};
+use crate::older_nodes::OlderNodes;
 use crate::{Author, Edit, Error, Grants, Outcome, Report};
 
 /// Checks the syntax of a plugin name.
@@ -81,33 +80,16 @@ impl<'a> Editor<'a> {
         let mut report = self.draft_edit(edit)?;
         self.describe(&mut report).await;
         self.follow_removed_job(&DatabaseAccess::default(), &mut report);
-        older_nodes::add_to_written(self.log, self.write(report).await).await
+        let older_nodes = OlderNodes::read(self.log).await;
+        older_nodes.check_change(&report)?;
+        older_nodes.annotate(self.write(report).await)
     }
 
-    /// Asks the leader to run the plugin now. Returns the request's time in Unix milliseconds.
+    /// Asks the leader to run the plugin now, with JSON text as the run's input.
     ///
     /// # Errors
-    /// The plugin is unknown or disabled, or the request cannot be written.
-    pub async fn request_tick(&self, clock: &SharedClock) -> Result<i64, Error> {
-        self.request_run(clock, None).await
-    }
-
-    /// [`Editor::request_tick`] with JSON text as the run's input.
-    ///
-    /// # Errors
-    /// The same, or the input is invalid, or the plugin lacks the grant `run.input`.
-    pub async fn request_run(
-        &self,
-        clock: &SharedClock,
-        input: Option<&str>,
-    ) -> Result<i64, Error> {
-        Ok(self.submit_run(clock, input).await?.at)
-    }
-
-    /// [`Editor::request_run`], returning the run's record with its id.
-    ///
-    /// # Errors
-    /// The same, including a full queue, or a failed run that this one could repeat.
+    /// The plugin is unknown or disabled, the input is invalid or would be ignored, the queue is
+    /// full, the run could repeat a failed one, or the request cannot be written.
     pub async fn submit_run(
         &self,
         clock: &SharedClock,
@@ -127,7 +109,7 @@ impl<'a> Editor<'a> {
     /// [`Editor::submit_run`], even if the run could repeat the work of a failed one.
     ///
     /// # Errors
-    /// As [`Editor::request_run`].
+    /// As [`Editor::submit_run`].
     pub async fn force_run(
         &self,
         clock: &SharedClock,

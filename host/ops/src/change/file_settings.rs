@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use aedile_engine::{Grant, Limits};
-use aedile_runtime::control::{self, Action, ModuleRef, Record};
-use aedile_runtime::internal::instance_of;
+use aedile_runtime::control::{self, Action, ModuleRef, Record, instance_of};
 use aedile_runtime::{PluginSettings, RunLimits};
 use aedile_state::PICOMQ_PREFIXES;
 use serde::{Deserialize, Serialize};

@@ -6,8 +6,7 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::ChangeError;
-use aedile_runtime::internal::{Heartbeat, latest_leader};
-use aedile_runtime::{PluginState, Status};
+use aedile_runtime::{Heartbeat, PluginState, Status, latest_leader};
 
 use crate::Error;
 use crate::change::rollout::live;

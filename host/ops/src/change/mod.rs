@@ -10,7 +10,6 @@ pub(crate) mod local;
 pub(crate) mod module;
 pub(crate) mod module_use;
 pub(crate) mod nodes;
-pub(crate) mod older_nodes;
 pub(crate) mod preflight;
 pub(crate) mod preview;
 pub(crate) mod prune;
@@ -36,6 +35,7 @@ use crate::change::deploy::Upload;
 use crate::change::difference::dropped_keys;
 use crate::connection::Connection;
 use crate::inspect::listing::Listing;
+use crate::older_nodes::OlderNodes;
 use crate::standalone::admission::notices::{Effect, notice};
 use crate::{Author, Change, Cluster, Edit, Editor, Error, Report, Settings, check_name};
 
@@ -92,14 +92,13 @@ impl Step {
                 preview::add(cluster, editor.log, &record, &mut report).await;
             }
         }
-        older_nodes::check_hold(editor.log, &report).await?;
+        OlderNodes::read(editor.log).await.check_change(&report)?;
         Ok(report)
     }
 }
 
 /// A change that is checked, but not written. It follows the revision that it was drafted on, so
 /// it is written as it was shown, or not at all.
-#[non_exhaustive]
 pub struct Draft<'a> {
     connection: Connection<'a>,
     author: &'a Author,
@@ -178,7 +177,7 @@ impl<'a> Draft<'a> {
         let log = self.connection.take().await?;
         let mut report = self.report;
         if let Step::Install(_) = self.step {
-            let notes = older_nodes::notes(&log, &report).await;
+            let notes = OlderNodes::read(&log).await.notes(&report);
             report.notes.extend(notes);
         } else {
             report.follows = None;
@@ -203,7 +202,8 @@ impl<'a> Draft<'a> {
                 _ => Box::pin(editor.write(self.report)).await,
             }
         };
-        let written = older_nodes::add_to_written(&log, written.await).await;
+        let written = written.await;
+        let written = OlderNodes::read(&log).await.annotate(written);
         finish(cluster, log, written).await
     }
 }

@@ -3,11 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use aedile_clock::Workers;
-use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, Inspection, LoadError, Plugin};
+use aedile_engine::{Engine, Inspection, LoadError, Plugin, check_deployable};
 use aedile_runtime::RunLimits;
-use aedile_runtime::control::{ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::{instance_of, module_of};
+use aedile_runtime::control::{ModuleRef, Record, StoredModule, instance_of, module_of};
 use aedile_supply::{Trust, Verdict};
 
 use crate::change::validate::validate;
@@ -133,7 +131,7 @@ impl Location {
 
 /// The run limits that a deploy's settings file starts from.
 pub fn default_run_limits(request: &Deploy) -> RunLimits {
-    let mut jobs = aedile_builtins::internal::jobs().iter();
+    let mut jobs = aedile_builtins::jobs().iter();
     let job = jobs.find(|job| job.bytes == request.module);
     job.map(|job| request.location.default_run_limits(job.name))
         .unwrap_or_default()
@@ -141,7 +139,7 @@ pub fn default_run_limits(request: &Deploy) -> RunLimits {
 
 /// A request to deploy the built-in job with this name. It still needs an instance.
 pub fn builtin_job(module: &str) -> Option<Deploy> {
-    let job = aedile_builtins::internal::find_job(module)?;
+    let job = aedile_builtins::find_job(module)?;
     Some(Deploy {
         location: Location::Binary,
         ..Deploy::new(job.bytes, format!("the built-in `{module}`"))
@@ -151,7 +149,7 @@ pub fn builtin_job(module: &str) -> Option<Deploy> {
 /// The module of the built-in job that `plugin` could be an instance of.
 pub(crate) fn job_module(plugin: &str) -> Option<&'static [u8]> {
     instance_of(plugin)?;
-    aedile_builtins::internal::find_job(module_of(plugin)).map(|job| job.bytes)
+    aedile_builtins::find_job(module_of(plugin)).map(|job| job.bytes)
 }
 
 /// How an error message names a source.

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
 use aedile_log::Log;
-use aedile_runtime::control;
-use aedile_runtime::internal::{delete_keys, nonce, write_keys};
+use aedile_runtime::control::{delete_keys, write_keys};
+use aedile_runtime::{control, nonce};
 use aedile_state::{Command, State};
 
 use crate::Error;

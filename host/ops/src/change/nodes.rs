@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::NodeConfig;
-use aedile_runtime::internal::{Heartbeat, ListedService};
-use aedile_runtime::{PluginState, PluginStatus};
+use aedile_runtime::control::{ListedService, NodeConfig};
+use aedile_runtime::{Heartbeat, PluginState, PluginStatus};
 
 use crate::Error;
 use crate::change::local;
+use crate::older_nodes::OlderNodes;
 
 /// A node's row, and its contents.
 pub(crate) struct LiveNode {
@@ -72,8 +72,8 @@ impl LiveNodes {
         })
     }
 
-    pub(crate) fn records(&self) -> impl Iterator<Item = &NodeRecord> {
-        self.nodes.iter().map(|node| &node.record)
+    pub(crate) fn older(&self) -> OlderNodes {
+        OlderNodes::among(self.nodes.iter().map(|node| &node.record))
     }
 
     /// The next run that a node has reported for a plugin.

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use aedile_log::Log;
-use aedile_runtime::control::{Action, Record, grant_command, missing_grants};
-use aedile_runtime::internal::{Preflight, PreflightCause, reconfigures_effects, requested_grants};
+use aedile_runtime::control::{
+    Action, Record, grant_command, missing_grants, reconfigures_effects, requested_grants,
+};
+use aedile_runtime::plan::{Preflight, PreflightCause};
 
 use crate::change::deploy::Upload;
 use crate::change::preflight::Preflights;

@@ -1,7 +1,7 @@
 //! Reports the runs that may have committed.
 
 use aedile_runtime::control;
-use aedile_runtime::internal::{Doubt, RunStage, UnfinishedRun, UnsettledRun, retry_advice};
+use aedile_runtime::control::{Doubt, RunStage, UnfinishedRun, UnsettledRun, retry_advice};
 use aedile_state::State;
 
 /// How long `status` and `check` report a loss of commits, or a run whose outcome is unknown.

@@ -2,10 +2,9 @@
 
 use aedile_engine::Grant;
 use aedile_engine::credentials::keys_with_tokens;
-use aedile_runtime::control::{ModuleRef, Record};
-use aedile_runtime::internal::{PREPARED_WRITES, Preflight, instance_of, module_of};
-use aedile_runtime::plan::{DataSource, NotExercised, TickReport};
-use aedile_runtime::{Plan, RunLimits};
+use aedile_runtime::control::{ModuleRef, Record, instance_of, module_of};
+use aedile_runtime::plan::{DataSource, NotExercised, Preflight, TickReport};
+use aedile_runtime::{PREPARED_WRITES, Plan, RunLimits};
 use serde::Serialize;
 
 use crate::change::version_settings::VersionSettings;
@@ -18,7 +17,6 @@ use crate::{Difference, Error};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Outcome {
     /// A revision was added.
     Written,
@@ -43,7 +41,6 @@ impl Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum VersionRole {
     /// The version that ticks.
     Live,
@@ -54,7 +51,6 @@ pub enum VersionRole {
 /// A version that refused settings which the other accepted. A candidate that does is withdrawn.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Refusal {
     /// The version that refused them.
     #[cfg_attr(feature = "openapi", schema(inline))]
@@ -67,7 +63,6 @@ pub struct Refusal {
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Changed))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether anything was written.
     #[cfg_attr(feature = "openapi", schema(inline))]
@@ -147,8 +142,7 @@ pub struct Report {
     /// Whether the plugin had a live version before the change.
     #[serde(skip)]
     pub had_live_version: bool,
-    /// What the text of a dry run shows. Not a stable interface.
-    #[doc(hidden)]
+    /// What the text of a dry run shows.
     #[serde(skip)]
     pub listing: Listing,
     /// Whether the operator approves the `held` run together with the change.
@@ -157,12 +151,6 @@ pub struct Report {
     /// Whether it revokes a grant that the live version needs.
     #[serde(skip)]
     pub(crate) stops_plugin: bool,
-    /// Whether it moves the plugin to another lease, at the latest when its canary is promoted.
-    #[serde(skip)]
-    pub(crate) changes_lease: bool,
-    /// Whether the plugin can delete or send, and `record` has another configuration than the live version.
-    #[serde(skip)]
-    pub(crate) reconfigures_effects: bool,
     /// Whether it must show what a new configuration would delete or send.
     #[serde(skip)]
     pub(crate) needs_preview: bool,
@@ -303,8 +291,6 @@ impl Report {
             group: None,
             listing: Listing::default(),
             stops_plugin: false,
-            changes_lease: false,
-            reconfigures_effects: false,
             needs_preview: false,
             dropped_keys: Vec::new(),
             rests_since: None,

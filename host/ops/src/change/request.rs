@@ -1,7 +1,7 @@
 //! Requests to change a plugin.
 
-use aedile_builtins::internal::jobs;
-use aedile_runtime::internal::instance_name;
+use aedile_builtins::jobs;
+use aedile_runtime::control::instance_name;
 use serde::{Deserialize, Serialize};
 
 use crate::change::module::{Location, builtin_job};
@@ -9,7 +9,6 @@ use crate::{Error, FileSettings, Grants, Settings};
 
 /// Who makes a change, why, and which revision they based it on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Author {
     /// The name recorded in the history: 1 to 128 characters on one line.
     pub who: String,
@@ -32,7 +31,6 @@ impl Author {
 
 /// A change to one plugin, on all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 #[allow(clippy::large_enum_variant, reason = "one value per operator request")]
 pub enum Change {
     /// Deploy or upgrade a module.
@@ -49,7 +47,6 @@ pub enum Change {
 
 /// A change that needs only the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Edit {
     /// Let the plugin run.
     Enable,
@@ -74,7 +71,6 @@ pub enum Edit {
 
 /// A module to deploy. The plugin keeps its existing grants and settings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Deploy {
     /// The Wasm module. Its manifest names the plugin.
     #[serde(with = "base64_bytes")]
@@ -135,7 +131,6 @@ impl Deploy {
 
 /// An exported plugin to deploy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Import {
     /// The encoded [`Bundle`](aedile_supply::Bundle).
     #[serde(with = "base64_bytes")]

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aedile_runtime::DatabaseAccess;
-use aedile_runtime::control::{self, ModuleRef, Record};
-use aedile_runtime::internal::{last_begun_time, last_in_force, module_of, mysql_schema};
+use aedile_runtime::control::{self, ModuleRef, Record, last_begun_time, last_in_force, module_of};
+use aedile_runtime::{DatabaseAccess, mysql_schema};
 use aedile_state::State;
 use serde_json::{Value, json};
 

@@ -15,7 +15,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why schema validation failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SchemaError {
     /// The configuration violates the schema in the listed places.
     #[error("the configuration does not match the schema in the plugin's manifest:\n{}", .0.join("\n"))]

@@ -1,7 +1,7 @@
 //! Drafts a change of settings, and has the modules of the live version and the candidate validate it.
 
 use aedile_runtime::control::{Action, ModuleRef, Record};
-use aedile_runtime::internal::{LoadFault, Persistence};
+use aedile_runtime::source::{LoadFault, Persistence};
 
 use crate::change::difference::dropped_keys;
 use crate::change::report::{Refusal, VersionRole};

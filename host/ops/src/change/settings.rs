@@ -19,7 +19,6 @@ const YEAR_MS: u64 = 365 * 86_400_000;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = PluginSettings))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Settings {
     /// The interval between ticks, such as `5s`.
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
@@ -187,7 +186,6 @@ fn set_limit(name: &str, text: &str, limits: &mut LimitChanges) -> Result<(), St
 
 /// Permissions to grant or revoke.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Grants {
     /// Grant names, such as `commands.put-kv`.
     pub names: Vec<String>,
@@ -218,12 +216,8 @@ impl Grants {
                 return Err(invalid("must not contain a NUL character".to_owned()));
             }
         }
-        // A program that grants `Grant::all()` must keep working. That covers no stream name.
-        let lists_all = Grant::all().all(|grant| self.names.contains(&grant.to_string()));
         for name in &self.names {
-            if !lists_all || Grant::scope(name).is_some() {
-                aedile_runtime::internal::check_scope(name).map_err(Error::Invalid)?;
-            }
+            control::check_scope(name).map_err(Error::Invalid)?;
         }
         add_missing(&mut record.grants, &self.checked_names()?);
         add_missing(&mut record.kv_prefixes, &self.kv_prefixes);
@@ -275,22 +269,6 @@ pub(crate) fn add_missing(list: &mut Vec<String>, items: &[impl ToString]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_list_of_all_grants_is_accepted_but_its_prefixes_are_checked() {
-        let mut record = Record::new(
-            control::Action::Deploy,
-            control::ModuleRef::Embedded,
-            String::new(),
-        );
-        let mut grants = Grants::new(
-            Grant::all().map(|grant| grant.to_string()).collect(),
-            Vec::new(),
-        );
-        assert!(grants.add_to(&mut record).is_ok());
-        grants.names.push("records.append:".to_owned());
-        assert!(grants.add_to(&mut record).is_err());
-    }
 
     #[test]
     fn limits_are_parsed_with_units_and_reset_by_default() {

@@ -6,8 +6,7 @@ use aedile_clock::Workers;
 use aedile_engine::credentials::{conceal, key_with_copied_mask};
 use aedile_engine::{Engine, Inspection, LoadError, Plugin, TickEnd};
 use aedile_runtime::PluginSettings;
-use aedile_runtime::control::Record;
-use aedile_runtime::internal::check_declared_lease;
+use aedile_runtime::control::{Record, check_declared_lease};
 
 use crate::change::schema;
 use crate::{Cluster, Error, format};

@@ -6,7 +6,6 @@ use aedile_state::State;
 
 /// A record with its run limits.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct VersionSettings {
     /// The module and its other settings.
     pub record: Record,

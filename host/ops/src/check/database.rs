@@ -3,21 +3,23 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_log::internal::{IndexState, activity_table, health_table};
 use aedile_log::{
-    Backend, LogError, LogErrorKind, MetaUrl, Reader, Verification, View, write_obstacle,
+    Backend, IndexState, LogError, LogErrorKind, MetaUrl, Reader, Verification, View,
+    activity_table, health_table, write_obstacle,
 };
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
 use aedile_runtime::control::SHARED_LEASE;
-use aedile_sql::internal::login_warning;
-use aedile_state::internal::Mode;
+use aedile_sql::login_warning;
+use aedile_state::Mode;
 
 use super::{Findings, NodeSettings, health, latency, leader, privileges, schedules};
+use crate::change::rollout;
 use crate::inspect::in_force::{self, Nodes};
 use crate::inspect::listing::{Listing, Subject};
 use crate::inspect::status::picomq_leads;
 use crate::node::review;
+use crate::older_nodes::OlderNodes;
 use crate::standalone::own_schema::check_own_schema;
 use crate::{ErrorKind, format};
 
@@ -111,6 +113,10 @@ pub(super) async fn check(
             schedules::check(&reader, &view.state, now, findings).await;
             // The check of the settings reports unreadable heartbeats.
             let nodes = reader.nodes().await.unwrap_or_default();
+            let older_nodes = OlderNodes::among(rollout::live(&nodes, now));
+            if let Err(error) = older_nodes.except(&node.runtime.node).check_supported() {
+                findings.error("settings", &error);
+            }
             health::check(&reader, &view.state, &nodes, &leases, now, findings).await;
             listing = own_listing(node, view).with_nodes(&nodes);
         }

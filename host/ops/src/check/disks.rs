@@ -5,8 +5,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use aedile_storage::MODULE_PREFIX;
-use aedile_storage::internal::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
+use aedile_storage::{ARCHIVE_PREFIX, FILES_PREFIX, MODULE_PREFIX, OWN_PREFIX};
 use nix::errno::Errno;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{AccessFlags, access};

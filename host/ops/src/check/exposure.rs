@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use aedile_log::TableState;
-use aedile_sql::Privileges;
-use aedile_sql::internal::{Exposure, Grantee, Grants, TableAccess, other_roles};
-use aedile_state::internal::Mode;
+use aedile_sql::{Exposure, Grantee, Grants, Privileges, TableAccess, other_roles};
+use aedile_state::Mode;
 
 use super::Findings;
 

@@ -2,8 +2,7 @@
 //! they keep no node from starting.
 
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::LeaseStatus;
-use aedile_runtime::internal::HealthState;
+use aedile_runtime::{HealthState, LeaseStatus};
 use aedile_state::State;
 
 use super::{Findings, services};

@@ -2,8 +2,7 @@
 
 use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::control::SHARED_LEASE;
-use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::{LeaseStatus, Role};
+use aedile_runtime::{Heartbeat, LeaseStatus, Role};
 
 use super::Findings;
 use super::database::LEASE;

@@ -36,7 +36,6 @@ use crate::{ErrorKind, describe};
 
 /// The settings that a node would start with.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct NodeSettings {
     /// The metadata database; `None` skips its checks.
     pub url: Option<MetaUrl>,
@@ -111,7 +110,6 @@ pub enum Severity {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Finding {
     /// The component that was checked, such as `database`.
     #[serde(rename = "what")]
@@ -128,8 +126,7 @@ pub struct Finding {
     /// The category of a failure.
     #[serde(skip)]
     pub kind: Option<ErrorKind>,
-    /// Whether the text report shows it, as it does every warning and failure. Not a stable interface.
-    #[doc(hidden)]
+    /// Whether the text report shows it, as it does every warning and failure.
     #[serde(skip)]
     pub is_listed: bool,
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use aedile_runtime::control::{self, ModuleRef, StoredModule};
-use aedile_runtime::internal::Versions;
+use aedile_runtime::control::{self, ModuleRef, StoredModule, Versions};
 use aedile_state::State;
 use aedile_storage::{ModuleError, Store};
 use aedile_supply::Trust;

@@ -3,8 +3,7 @@
 //! No finding is a failure: a node works without them, so they must not keep a service from starting.
 
 use aedile_clock::SharedClock;
-use aedile_runtime::DatabaseAccess;
-use aedile_runtime::internal::{DatabaseErrorKind, check_databases};
+use aedile_runtime::{DatabaseAccess, DatabaseErrorKind, check_databases};
 
 use super::{Findings, exposure};
 

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use aedile_clock::SharedClock;
 use aedile_engine::{Engine, EngineOptions, Grants, Manifest, Plugin};
-use aedile_runtime::internal::{BACKUP_GRANT, check_declared_lease, check_scope};
+use aedile_runtime::control::{check_declared_lease, check_scope};
+use aedile_runtime::scheduler::BACKUP_GRANT;
 use aedile_runtime::source::SettingsFile;
 use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
 

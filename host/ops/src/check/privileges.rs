@@ -7,8 +7,7 @@ use aedile_log::{Backend, MetaUrl, TableState};
 use aedile_runtime::compat::LeasePolicy;
 use aedile_sql::Privilege::{Create, Delete, Insert, Select, Update};
 use aedile_sql::{Privilege, Privileges};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_state::{Mode, State};
 use nix::unistd::{AccessFlags, access};
 
 use super::database::TOPIC;

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use aedile_log::{Reader, View};
+use aedile_runtime::archive::{ArchiveError, Chain, Coverage, Head, Lineage};
 use aedile_runtime::compat::LeasePolicy;
-use aedile_runtime::internal::{self as archive, ArchiveError, Chain, Head, Lineage};
-use aedile_runtime::internal::{ArchiveHealth, Coverage, Heartbeat};
-use aedile_state::State;
-use aedile_state::internal::Mode;
-use aedile_state::internal::RestoreActivation::{OperatorConfirmation, PicomqStart};
+use aedile_runtime::{ArchiveHealth, Heartbeat, archive, guard, scheduler};
+use aedile_state::RestoreActivation::{OperatorConfirmation, PicomqStart};
+use aedile_state::{Mode, State};
 use aedile_storage::{StorageError, Store};
 
 use super::{Findings, NodeSettings};
@@ -89,7 +88,7 @@ pub(super) async fn check(
         super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
     }
     let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
-    let archives = super::any_requests(&builtins, archive::BACKUP_GRANT);
+    let archives = super::any_requests(&builtins, scheduler::BACKUP_GRANT);
     match Box::pin(backups(store, reader, view, compared, archives, findings)).await {
         Ok(()) => {}
         Err(error) => {
@@ -100,7 +99,7 @@ pub(super) async fn check(
     if !mode.has_streams() {
         return Ok(());
     }
-    let record = archive::recorded_parts(store, state).await;
+    let record = guard::recorded_parts(store, state).await;
     if let Err(reason) = record.map_err(|error| error.to_string()).flatten() {
         let text = format!("the record of composites is unusable: {reason}");
         let fix = "put the file back or allow reading it, before a new leader rebuilds the record";

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::internal::{Heartbeat, Versions, cron_zone, zone_rules};
-use aedile_runtime::{control, cron_warning};
+use aedile_runtime::control::Versions;
+use aedile_runtime::{Heartbeat, control, cron_warning, cron_zone, zone_rules};
 use aedile_state::State;
 
 use super::Findings;
@@ -51,8 +51,10 @@ fn review<'a>(
     let mut nodes_by_rules: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for node in nodes {
         let heartbeat = Heartbeat::of(node);
-        let rules = heartbeat.zone_rules().to_owned();
-        nodes_by_rules.entry(rules).or_default().push(&node.node);
+        nodes_by_rules
+            .entry(heartbeat.zone_rules)
+            .or_default()
+            .push(&node.node);
         // Only its heartbeat has the schedules in a node's own files.
         for plugin in heartbeat.status.plugins {
             if let Some(cron) = plugin.schedule.strip_prefix("cron ")
@@ -97,10 +99,9 @@ mod tests {
     #[test]
     fn different_rules_matter_only_to_a_schedule_with_a_zone() {
         for (zone, rules, expected) in [
-            ("Cuba", [Some("2026f"), Some("2027a")], Some(Severity::Warn)),
-            ("Cuba", [Some("2026f"), None], Some(Severity::Warn)),
-            ("Cuba", [Some("2026f"), Some("2026f")], Some(Severity::Ok)),
-            ("UTC", [Some("2026f"), None], None),
+            ("Cuba", ["2026f", "2027a"], Some(Severity::Warn)),
+            ("Cuba", ["2026f", "2026f"], Some(Severity::Ok)),
+            ("UTC", ["2026f", "2027a"], None),
         ] {
             let plugin = json!({"name": "job", "schedule": format!("cron 0 3 * * * {zone}")});
             let nodes = rules.map(|rules| NodeRecord {

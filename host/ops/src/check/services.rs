@@ -2,7 +2,7 @@
 
 use aedile_log::NodeRecord;
 use aedile_runtime::control;
-use aedile_runtime::internal::{ListedService, Versions, requested_grants};
+use aedile_runtime::control::{ListedService, Versions, requested_grants};
 use aedile_state::State;
 
 use super::Findings;

@@ -2,13 +2,11 @@
 
 use aedile_clock::SharedClock;
 use aedile_log::Reader;
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_state::{Mode, State};
 
-use aedile_runtime::guard::{StoreVerdict, check_clock};
-use aedile_runtime::internal::{
-    Admission, Head, Refusal, RefusalKind, admission_with_head, verify_objects_with_reader,
-};
+use aedile_runtime::admission::{Admission, Refusal, RefusalKind, admission_with_head};
+use aedile_runtime::archive::Head;
+use aedile_runtime::guard::{StoreVerdict, check_clock, verify_objects_with_reader};
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
     StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,
@@ -37,7 +35,6 @@ pub(super) async fn check(
     let location = match &report.location {
         Location::Directory(path) => format!("directory {}", path.display()),
         Location::Bucket { bucket, endpoint } => format!("bucket {bucket} at {endpoint}"),
-        other => format!("{other:?}"),
     };
     findings.ok(TOPIC, location);
     let fix = match uri.directory() {

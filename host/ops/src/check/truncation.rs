@@ -1,9 +1,8 @@
 //! Checks that the nodes can keep the log within its limits.
 
-use aedile_log::internal::check_snapshot_size;
 use aedile_log::{LogError, Reader, View};
-use aedile_runtime::internal::Heartbeat;
-use aedile_state::internal::Mode;
+use aedile_runtime::Heartbeat;
+use aedile_state::Mode;
 
 use super::database::TOPIC;
 use super::{Findings, NodeSettings};
@@ -17,7 +16,7 @@ pub(super) async fn check(
     findings: &mut Findings,
 ) {
     if (node.writes_snapshots || Mode::of(&view.state).truncates_log())
-        && let Err(error @ LogError::TooLarge { .. }) = check_snapshot_size(reader, view).await
+        && let Err(error @ LogError::TooLarge { .. }) = reader.check_snapshot_size(view).await
     {
         let text = format!("the log cannot be truncated: {error}");
         return findings.warn(TOPIC, text, "raise the limit, or delete keys");

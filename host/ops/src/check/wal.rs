@@ -1,10 +1,9 @@
 //! Checks that PicoMQ would recover its write-ahead logs with this database.
 
 use aedile_log::Reader;
-use aedile_runtime::internal::confirmed_at;
-use aedile_state::State;
-use aedile_state::internal::Mode;
-use aedile_storage::{StorageError, StorageUri, Store, StoreOptions, internal as storage};
+use aedile_runtime::confirmed_at;
+use aedile_state::{Mode, State};
+use aedile_storage::{StorageError, StorageUri, Store, StoreOptions};
 
 use super::recovery::RESTORE_FIRST;
 use super::{Findings, Severity};
@@ -75,7 +74,7 @@ pub(crate) async fn open(uri: Option<&StorageUri>, data: &Store) -> Result<Store
     let Some(uri) = uri else {
         return Ok(data.clone());
     };
-    let store = Store::open(uri, StoreOptions::default(), storage::clock(data).clone())?;
+    let store = Store::open(uri, StoreOptions::default(), data.clock().clone())?;
     store.check().await?;
     Ok(store)
 }

@@ -1,7 +1,7 @@
 //! Confirming the store and the database's clock.
 
+use aedile_runtime::admission::forget_addresses;
 use aedile_runtime::guard::{ConfirmStore, StoreConfirmation, accept_clock, confirm_store};
-use aedile_runtime::internal::forget_addresses;
 
 use super::{Access, Controls};
 use crate::inspect::listing::Listing;
@@ -13,20 +13,7 @@ impl Controls<'_> {
     ///
     /// # Errors
     /// The store contradicts the catalog, or it or the database fails.
-    pub async fn confirm_store(&self, alias: bool) -> Result<StoreConfirmation, Error> {
-        let (confirmation, _) = self.confirm_store_with_listing(alias).await?;
-        Ok(confirmation)
-    }
-
-    /// [`Self::confirm_store`], and what its text shows. Not a stable interface.
-    ///
-    /// # Errors
-    /// The same.
-    #[doc(hidden)]
-    pub async fn confirm_store_with_listing(
-        &self,
-        alias: bool,
-    ) -> Result<(StoreConfirmation, Listing), Error> {
+    pub async fn confirm_store(&self, alias: bool) -> Result<(StoreConfirmation, Listing), Error> {
         let Access::Database(cluster) = self.access else {
             return Err(Error::NoStorage);
         };
@@ -45,11 +32,10 @@ impl Controls<'_> {
     }
 
     /// Lets standalone nodes run jobs with effects although they cannot compare the database with
-    /// its store. Returns whether that changes anything. Not a stable interface.
+    /// its store. Returns whether that changes anything.
     ///
     /// # Errors
     /// The database fails.
-    #[doc(hidden)]
     pub async fn trust_database(&self) -> Result<bool, Error> {
         let log = self.open().await?;
         let result = forget_addresses(&log).await;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use aedile_log::Log;
 use aedile_runtime::compat::{LeasePolicy, picomq_lease, unenforced_holds};
 use aedile_runtime::hold::{self, Hold, Target};
-use aedile_runtime::internal::own_store;
 use aedile_runtime::status::lease_statuses;
-use aedile_runtime::{LeaseStatus, terms};
+use aedile_runtime::{LeaseStatus, own_store, terms};
 use aedile_state::{Operation, State};
 use aedile_storage::StorageError;
 
@@ -31,7 +30,6 @@ const ONLY_VERSIONS: &str = "PicoMQ's own cleaner may leave only noncurrent vers
 
 /// Holds that the log has confirmed.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Held {
     /// What is held. A topic gives one target for each partition.
     pub targets: Vec<Target>,
@@ -45,7 +43,6 @@ pub struct Held {
 
 /// Holds that have been released.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Released {
     /// The holds of all operators on the targets.
     pub holds: Vec<Hold>,

@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use aedile_lease::Freezer;
-use aedile_log::Reader;
-use aedile_log::{LogError, PICOMQ_LEASE, RunRecord, add_record};
+use aedile_log::{LogError, PICOMQ_LEASE, Reader, RunRecord, add_record};
 use aedile_runtime::LeaseStatus;
 use aedile_runtime::compat::picomq_lease;
-use aedile_runtime::control::{self, COOL_DOWN, SHARED_LEASE};
-use aedile_runtime::internal::{OpenTerm, TermWatch};
+use aedile_runtime::control::{self, COOL_DOWN, OpenTerm, SHARED_LEASE, TermWatch};
 use aedile_runtime::status::lease_statuses;
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_state::{Mode, State};
 
 use super::stopping::{LeaseTables, Patience, STOP_TIMEOUT};
 use super::{Access, Controls, log_error};
@@ -20,7 +17,6 @@ use crate::connection::with_reader;
 
 /// A request for the holder of a lease to release it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct StepDown {
     /// The lease. By default the one that elects the leader.
     pub lease: String,
@@ -42,7 +38,6 @@ impl Default for StepDown {
 
 /// A stored request to step down.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct SteppedDown {
     /// Who is asked.
     pub holder: String,
@@ -54,7 +49,6 @@ pub struct SteppedDown {
 
 /// A freeze that is in effect.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Frozen {
     /// Its author, epoch and end.
     pub freeze: aedile_lease::Frozen,
@@ -66,7 +60,6 @@ pub struct Frozen {
 
 /// The result of lifting a freeze.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Unfrozen {
     /// Who had frozen the leases; `None` if they were not frozen.
     pub was_frozen_by: Option<String>,
@@ -142,11 +135,10 @@ impl Controls<'_> {
         Ok(frozen)
     }
 
-    /// The first half of [`Controls::freeze`]. Not a stable interface.
+    /// The first half of [`Controls::freeze`].
     ///
     /// # Errors
     /// Nothing was frozen.
-    #[doc(hidden)]
     pub async fn store_freeze(&self, length: Option<Duration>) -> Result<Frozen, Error> {
         let before = self.leases().await.map_err(log_error)?;
         let exists = |name| find_lease(&before, name).is_ok();
@@ -180,11 +172,10 @@ impl Controls<'_> {
         })
     }
 
-    /// The second half: waits until every term has ended. Not a stable interface.
+    /// The second half: waits until every term has ended.
     ///
     /// # Errors
     /// [`Error::NotStopped`], or the freeze has ended first.
-    #[doc(hidden)]
     pub async fn await_freeze(&self, frozen: &Frozen) -> Result<(), Error> {
         let patience = Patience::new(self.clock(), STOP_TIMEOUT);
         let mut watch = TermWatch::after(&frozen.freeze);

@@ -3,16 +3,14 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use aedile_log::internal::{RowKind, RunHistory};
-use aedile_log::{Change, LogError, Reader, Trace};
-use aedile_runtime::Status;
+use aedile_log::{Change, LogError, Reader, RowKind, RunHistory, Trace};
 use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
-use aedile_runtime::internal::{Heartbeat, latest_leader};
-use aedile_runtime::internal::{OrphanDelays, describe_uncatalogued, undelete_time_left};
+use aedile_runtime::guard::undelete_time_left;
 use aedile_runtime::parked::Parked;
 use aedile_runtime::plan::LeftObject;
 use aedile_runtime::runs::deletions;
 use aedile_runtime::status::is_gone;
+use aedile_runtime::{Heartbeat, OrphanDelays, Status, describe_uncatalogued, latest_leader};
 use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 
@@ -24,7 +22,6 @@ use crate::{Cluster, Error, format};
 
 /// An explanation, with what is needed to present it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ObjectReport {
     /// The object's state and history.
     pub explanation: Explanation,

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use aedile_log::RunRecord;
+use aedile_runtime::RunDetail;
 use aedile_runtime::activity::{Activity, LogExcerpt, LogLine, Running};
-use aedile_runtime::internal::RunDetail;
 
 use crate::Error;
 use crate::runs::RunFeed;
@@ -18,7 +18,6 @@ const PATIENCE: u32 = 16;
 
 /// A piece of a plugin's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Event {
     /// A log line.
     Line(LogLine),

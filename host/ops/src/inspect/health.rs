@@ -1,9 +1,9 @@
 //! The jobs' health, for summaries and lists.
 
-use aedile_log::internal::health_rows;
+use aedile_log::health_rows;
 use aedile_log::{LogError, NodeRecord, Reader};
-use aedile_runtime::LeaseStatus;
-use aedile_runtime::internal::{HealthState, JobHealth, KnownFacts, cluster_plugins};
+use aedile_runtime::control::{KnownFacts, cluster_plugins};
+use aedile_runtime::{HealthState, JobHealth, LeaseStatus};
 use aedile_state::State;
 use serde::Serialize;
 
@@ -31,7 +31,6 @@ impl Cluster {
 /// The number of jobs in each state.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct HealthCounts {
     failing: usize,
     late: usize,

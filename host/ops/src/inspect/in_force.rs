@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use aedile_engine::value;
 use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::control::{self, NodeConfig, Record, Revision};
-use aedile_runtime::internal::Heartbeat;
-use aedile_runtime::{Builtin, PluginSettings, Role};
+use aedile_runtime::{Builtin, Heartbeat, PluginSettings, Role};
 use aedile_state::State;
 
 use crate::change::rollout;
@@ -29,7 +28,6 @@ pub struct Nodes(Vec<(NodeRecord, NodeConfig)>);
 
 /// What a command takes from the cluster instead of its own configuration.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Adopted {
     /// Values by the name of their flag.
     pub values: BTreeMap<String, String>,
@@ -189,7 +187,7 @@ fn shown(value: &Option<String>) -> String {
 
 /// The revision of a plugin's live version.
 fn revision(state: &State, name: &str) -> Option<Revision> {
-    aedile_runtime::internal::Versions::of(state, name, None).live
+    aedile_runtime::control::Versions::of(state, name, None).live
 }
 
 /// Warns about each setting in `config` that a revision replaces with another value.

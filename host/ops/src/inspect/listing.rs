@@ -1,18 +1,15 @@
 //! What reports for people leave out, because a standalone cluster has no use for it.
 
 use aedile_log::NodeRecord;
-use aedile_runtime::control;
-use aedile_runtime::internal::{HealthState, Heartbeat, JobHealth, is_standalone_default};
-use aedile_runtime::{PluginState, PluginStatus};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_runtime::control::is_standalone_default;
+use aedile_runtime::{HealthState, Heartbeat, JobHealth, PluginState, PluginStatus, control};
+use aedile_state::{Mode, State};
 
 /// The built-in plugins that also have work without PicoMQ.
 const GENERAL_PLUGINS: [&str; 2] = ["backup", "kv-ttl"];
 
 /// A part of a report that can be left out.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Subject<'a> {
     /// A plugin, by name.
     Plugin(&'a str),

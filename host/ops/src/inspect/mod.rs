@@ -5,6 +5,6 @@ pub mod follow;
 pub(crate) mod health;
 pub mod in_force;
 pub(crate) mod listing;
-pub(crate) mod overview;
+pub mod overview;
 pub(crate) mod schedule_preview;
 pub mod status;

@@ -1,12 +1,12 @@
 //! An overview of the cluster's nodes and plugins, for text, JSON and the dashboard.
 
 use aedile_log::{LogError, NodeRecord, Reader, View};
-use aedile_runtime::control::{self, Record, Revision, SHARED_LEASE};
-use aedile_runtime::internal::{
-    ClusterPlugin, Heartbeat, JobHealth, Refusal, Versions, cluster_plugins, configured_run_limits,
-    why_unproven,
+use aedile_runtime::admission::Refusal;
+use aedile_runtime::control::{
+    self, ClusterPlugin, Record, Revision, SHARED_LEASE, Versions, cluster_plugins,
+    configured_run_limits, why_unproven,
 };
-use aedile_runtime::{LeaseStatus, Role, RunLimits, Status, WantedState};
+use aedile_runtime::{Heartbeat, JobHealth, LeaseStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 
@@ -19,7 +19,6 @@ use crate::standalone::admission::report::known_refusal;
 
 /// What the database says about the nodes and their plugins.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Overview {
     /// The database's time in Unix milliseconds.
     pub now: i64,
@@ -118,7 +117,6 @@ pub(crate) async fn heartbeats(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum NodeRole {
     /// It has not read the lease yet.
     Starting,
@@ -179,7 +177,6 @@ impl NodeRole {
 
 /// A plugin's live version, and the candidate that is to replace it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PluginVersions {
     /// The version that ticks; `None` for a removed plugin or a plugin file.
     pub live: Option<Version>,
@@ -190,7 +187,6 @@ pub struct PluginVersions {
 /// A module with its settings.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Version {
     /// Its revision; 0 for a built-in plugin that follows each node's configuration.
     pub revision: u64,
@@ -203,7 +199,6 @@ pub struct Version {
 /// A version that is not live yet.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Candidate {
     /// Its revision.
     pub revision: u64,
@@ -225,7 +220,6 @@ pub struct Candidate {
 /// The runs of a canary under the current leader.
 #[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct CanaryProgress {
     /// Those that are done.
     pub done: u32,

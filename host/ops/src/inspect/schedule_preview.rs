@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_runtime::internal::Recurrence;
-use aedile_runtime::{check_cron, cron_warning};
+use aedile_runtime::{Recurrence, check_cron, cron_warning};
 use serde::Serialize;
 
 use crate::change::settings::{MIN_INTERVAL_MS, bounded};
@@ -14,7 +13,6 @@ const SHOWN_RUNS: usize = 5;
 /// The first runs of a schedule that is set now.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct SchedulePreview {
     /// The schedule in words.
     schedule: String,

@@ -1,12 +1,13 @@
 //! A cluster's leases, backlog, nodes and recent runs, as read from its database.
 
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
+use aedile_runtime::admission::Refusal;
+use aedile_runtime::archive::why_pending;
 use aedile_runtime::compat::{DialectStatus, LeasePolicy};
-use aedile_runtime::control::{NodeConfig, SHARED_LEASE};
-use aedile_runtime::internal::{Items, JobHealth, Refusal, last_pass_warnings, why_pending};
+use aedile_runtime::control::{NodeConfig, SHARED_LEASE, last_pass_warnings};
 use aedile_runtime::status::is_gone;
-use aedile_runtime::{Counted, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
-use aedile_state::internal::{Mode, RestoreActivation};
+use aedile_runtime::{Counted, Items, JobHealth, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
+use aedile_state::{Mode, RestoreActivation};
 use aedile_storage::{StorageError, Store};
 use serde::{Deserialize as _, Serialize};
 
@@ -17,8 +18,7 @@ use crate::inspect::listing::Listing;
 pub use crate::inspect::overview::NodeRole;
 use crate::inspect::overview::heartbeats;
 use crate::node::review;
-use crate::recovery::BackupStatus;
-use crate::recovery::internal::backup_status;
+use crate::recovery::{BackupStatus, backup_status};
 use crate::runs::HeldRun;
 use crate::standalone::admission::report::known_refusal;
 use crate::standalone::{self, StoreUse};
@@ -32,7 +32,6 @@ const PICOMQ_LEADS: &str = "Aedile's maintenance and backups are paused while a 
 
 /// The status of a cluster. It serializes as `aedile status --json`. Times are Unix milliseconds.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct ClusterStatus {
     /// The database's time.
     pub now: i64,
@@ -57,15 +56,12 @@ pub struct ClusterStatus {
     /// Whether the cluster runs without PicoMQ.
     pub standalone: bool,
     /// Each job's health, the failing and late ones first. Only its JSON is stable.
-    #[doc(hidden)]
     pub jobs: Vec<JobHealth>,
     /// The runs that wait for an approval, in the order of `jobs`.
     pub held: Vec<HeldRun>,
     /// Why a standalone database runs no job; also the first warning. Only its JSON is stable.
-    #[doc(hidden)]
     pub refusal: Option<Refusal>,
-    /// What its text shows. Not a stable interface.
-    #[doc(hidden)]
+    /// What its text shows.
     #[serde(skip)]
     pub listing: Listing,
     /// The position in `warnings` of the one about a database that only Aedile has used.
@@ -75,7 +71,6 @@ pub struct ClusterStatus {
 
 /// A node's last heartbeat.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct NodeReport {
     /// The node's name.
     pub node: String,
@@ -97,7 +92,6 @@ pub struct NodeReport {
 
 /// A tick that did work or failed.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct RunSummary {
     /// The id for `aedile runs show`.
     pub id: i64,
@@ -125,7 +119,6 @@ pub struct RunSummary {
 
 /// A snapshot that contradicts a node's state.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Divergence {
     /// The node's name.
     pub node: String,
@@ -140,21 +133,12 @@ pub struct Divergence {
 }
 
 impl ClusterStatus {
-    /// Reads the status, with at most `runs` runs. Revisions that override the plugin settings
-    /// in `own` cause a warning.
+    /// Reads the status, with at most `runs` runs. Revisions that override the plugin settings in `own`
+    /// cause a warning. It briefly compares a standalone database with the store of `cluster`.
     ///
     /// # Errors
-    /// The database fails or its log is unreadable.
-    pub async fn read(reader: &Reader, runs: u32, own: &NodeConfig) -> Result<Self, LogError> {
-        Self::read_with_store(reader, runs, own, None).await
-    }
-
-    /// [`Self::read`], which also briefly compares a standalone database with the cluster's store.
-    ///
-    /// # Errors
-    /// The same. The store causes none.
-    #[doc(hidden)]
-    pub async fn read_with_store(
+    /// The database fails or its log is unreadable. The store causes none.
+    pub async fn read(
         reader: &Reader,
         runs: u32,
         own: &NodeConfig,
@@ -215,7 +199,6 @@ impl ClusterStatus {
     ///
     /// # Errors
     /// The store fails.
-    #[doc(hidden)]
     pub async fn advise(
         &mut self,
         open: impl FnOnce() -> Result<Store, StorageError>,
@@ -243,7 +226,6 @@ pub(crate) fn picomq_leads(row: &LeaseStatus, policy: LeasePolicy) -> bool {
 }
 
 /// The nodes as the heartbeats and the leases show them at `now`.
-#[doc(hidden)]
 pub fn node_reports(nodes: &[NodeRecord], leases: &[LeaseStatus], now: i64) -> Vec<NodeReport> {
     let report = |record: &NodeRecord| {
         let gone = is_gone(record, now);

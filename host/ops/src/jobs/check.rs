@@ -1,8 +1,7 @@
 //! The checks of a jobs file that need no cluster: `aedile apply --check`.
 
 use aedile_clock::Workers;
-use aedile_runtime::control::{self, DEFAULT_GRANTS, Record};
-use aedile_runtime::internal::{check_storable, module_of};
+use aedile_runtime::control::{self, DEFAULT_GRANTS, Record, check_storable, module_of};
 use serde::Serialize;
 
 use super::grants::{self, Decision, Request};
@@ -15,7 +14,6 @@ use crate::change::schedule::{Origin, UnclearSchedule};
 
 /// What can be known of a file without a cluster.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct CheckedFile {
     /// Its group.
     pub group: Option<String>,
@@ -27,7 +25,6 @@ pub struct CheckedFile {
 
 /// A job that a cluster would accept, unless its preflight fails or a note says otherwise.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct CheckedJob {
     /// Its name.
     pub plugin: String,

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use aedile_log::Log;
-use aedile_runtime::control::{Action, Revision, missing_grants};
-use aedile_runtime::internal::{KnownFacts, check_storable, requested_grants};
+use aedile_runtime::control::{
+    Action, KnownFacts, Revision, check_storable, missing_grants, requested_grants,
+};
 use aedile_storage::Store;
 
 use super::check::{check_entry, check_listed};
@@ -17,7 +18,6 @@ use crate::change::decisions::{History, permissions};
 use crate::change::deploy::{SKIPPED_PREFLIGHT, Upload};
 use crate::change::module::{Location, Module};
 use crate::change::nodes::LiveNodes;
-use crate::change::older_nodes;
 use crate::change::preflight::Preflights;
 use crate::change::version_settings::VersionSettings;
 use crate::{Author, Cluster, Edit, Editor, Error, Grants, Outcome, Report, describe};
@@ -298,8 +298,9 @@ impl Drafter<'_> {
                     let tried = self.preflights.run(upload, &report.record).await?;
                     tried.add_to(report);
                 }
-                older_nodes::check_hold(self.log, report).await?;
-                let notes = older_nodes::notes_on(self.nodes, report);
+                let older_nodes = self.nodes.older();
+                older_nodes.check_change(report)?;
+                let notes = older_nodes.notes(report);
                 report.notes.extend(notes);
             }
             JobOutcome::Skipped => upload.validate(cluster, &report.record).await?,

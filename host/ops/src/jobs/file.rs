@@ -5,14 +5,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use aedile_builtins::internal::{find_job, jobs};
+use aedile_builtins::{find_job, jobs};
 use aedile_engine::Grant;
-use aedile_runtime::control::{self, Record};
-use aedile_runtime::internal::{
-    SETTINGS_KEYS, check_keys, check_scope, instance_of, is_plugin_name, module_of, settings_of,
-    warnings_of,
-};
-use aedile_runtime::source::SettingsError;
+use aedile_runtime::control::{self, Record, check_scope, instance_of, is_plugin_name, module_of};
+use aedile_runtime::source::{SETTINGS_KEYS, SettingsError, check_keys, settings_of, warnings_of};
 use aedile_runtime::{PluginSettings, RunLimits};
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
@@ -30,7 +26,6 @@ pub(super) const MAX_JOBS: usize = 10_000;
 
 /// The entries of a jobs file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct JobsFile {
     /// The name under which its jobs are applied.
     pub group: Option<String>,
@@ -40,7 +35,6 @@ pub struct JobsFile {
 
 /// One `[[job]]`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct JobEntry {
     /// The plugin's name.
     pub name: String,

@@ -1,13 +1,12 @@
 //! Drafts the changes that a file's group causes: a job joins it, or is pruned from it.
 
 use aedile_runtime::control::Action;
-use aedile_runtime::internal::UnfinishedRun;
+use aedile_runtime::control::UnfinishedRun;
 
 use super::deployed::KnownJob;
 use super::draft::{Drafter, JobStep};
 use super::report::{Fault, GROUP_KEY};
 use super::{Job, JobOutcome, Removal};
-use crate::change::older_nodes;
 use crate::change::repeats::CUTS_RUN_SHORT;
 use crate::change::version_settings::VersionSettings;
 use crate::{Difference, Edit, Editor, Error, Report};
@@ -22,7 +21,8 @@ impl Drafter<'_> {
         };
         editor.describe(&mut report).await;
         self.sign(&mut report, "pruned from");
-        let older_nodes = older_nodes::notes_on(self.nodes, &report);
+        let older_nodes = self.nodes.older();
+        older_nodes.check_change(&report)?;
         // A heartbeat shows a tick only some time after its start.
         let is_ticking = self.nodes.is_ticking(name)
             || UnfinishedRun::is_any_in_attempt(&self.log.view().state, name);
@@ -37,7 +37,7 @@ impl Drafter<'_> {
                 JobOutcome::Unchanged
             },
             revision: report.follows.unwrap_or_default(),
-            notes: [report.notes.clone(), older_nodes].concat(),
+            notes: [report.notes.clone(), older_nodes.notes(&report)].concat(),
             rollout: None,
             report: Box::new(report),
         }))
@@ -84,8 +84,7 @@ impl Drafter<'_> {
                 Ok(VersionSettings { record, ..*latest })
             })?;
             self.sign(&mut join, "joined");
-            job.notes
-                .extend(older_nodes::join_notes(self.nodes, &join.record));
+            self.nodes.older().check_change(&join)?;
             (job.outcome, job.step) = (JobOutcome::Valid, JobStep::Join(Box::new(join)));
         }
         job.changes.push(Difference {

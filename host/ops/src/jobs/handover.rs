@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_log::Log;
-use aedile_runtime::internal::{RunStage, UnfinishedRun, inherit_cron_times, write_keys};
+use aedile_runtime::control::{RunStage, UnfinishedRun, inherit_cron_times, write_keys};
 
 use super::draft::JobStep;
 use super::renames::obstacle_to_rename;

@@ -11,7 +11,6 @@ use crate::change::module::{Module, builtin_job};
 use crate::{Deploy, Error};
 
 /// The modules that have been read so far.
-#[non_exhaustive]
 pub struct Modules {
     engine: Arc<Engine>,
     trust: Trust,

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_log::internal::{HealthRows, HealthTable};
-use aedile_runtime::internal::{KnownFacts, PreflightCause, ProposedConfigs};
+use aedile_log::{HealthRows, HealthTable};
+use aedile_runtime::control::{KnownFacts, ProposedConfigs};
+use aedile_runtime::plan::PreflightCause;
 use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
@@ -25,7 +26,6 @@ const DEFAULT_REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What the operator has decided on the command line.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ApplyOptions {
     /// The destructive permissions that jobs may get, if they ask for them.
     pub grants: Grants,
@@ -76,7 +76,6 @@ impl ApplyOptions {
 
 /// What applying a file does, and later what it has done.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct JobsPlan {
     /// The file's group.
     pub group: Option<String>,

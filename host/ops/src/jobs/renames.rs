@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use aedile_engine::Grant;
 use aedile_runtime::DatabaseAccess;
-use aedile_runtime::control::{Record, missing_grants};
-use aedile_runtime::internal::{
-    Repetition, RunStage, UnfinishedRun, Versions, last_begun_time, module_of, requested_grants,
-    run_in_doubt, unrecorded_run_time,
+use aedile_runtime::control::{
+    Record, Repetition, RunStage, UnfinishedRun, Versions, last_begun_time, missing_grants,
+    module_of, requested_grants, run_in_doubt, unrecorded_run_time,
 };
 use aedile_state::State;
 

@@ -16,7 +16,6 @@ pub(super) const GROUP_KEY: &str = "group";
 
 /// A fault of the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Mistake {
     /// Its line, counted from 1.
     pub line: usize,
@@ -81,7 +80,6 @@ impl From<Error> for Fault {
 /// What becomes of a job. The first three are named as for a deploy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum JobOutcome {
     /// A revision was added.
     Written,
@@ -98,7 +96,6 @@ pub enum JobOutcome {
 
 /// An operator's decision that the file would have undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Kept {
     /// `disable`, `revoke`, `rollback`, or `deploy` for a candidate.
     pub action: Action,
@@ -132,7 +129,6 @@ pub(super) fn attribution(Revision { number, record }: &Revision) -> String {
 
 /// One job of the file.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Job {
     /// Its name.
     pub plugin: String,
@@ -195,7 +191,6 @@ impl Job {
 
 /// A job of the file's group that is no longer in the file.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Removal {
     /// Its name.
     pub plugin: String,

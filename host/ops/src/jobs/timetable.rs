@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_runtime::internal::Recurrence;
+use aedile_runtime::Recurrence;
 
 use crate::change::version_settings::VersionSettings;
 

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use aedile_log::internal::{HealthRows, HealthTable};
-use aedile_log::{Log, LogError};
-use aedile_runtime::control::ControlError;
-use aedile_runtime::internal::{KnownFacts, deployment_ranks};
+use aedile_log::{HealthRows, HealthTable, Log, LogError};
+use aedile_runtime::control::{ControlError, KnownFacts, deployment_ranks};
 use tokio_util::sync::CancellationToken;
 
 use super::draft::JobStep;
@@ -21,7 +19,6 @@ const RESULT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The jobs whose rollout to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum WaitFor {
     /// Those that have just been written.
     Written,
@@ -31,7 +28,6 @@ pub enum WaitFor {
 
 /// A step that [`JobsPlan::apply`] has taken.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Progress<'a> {
     /// It now waits for an attempt of this job, which the file renames.
     AwaitsAttempt(&'a str),
@@ -46,7 +42,6 @@ pub enum Progress<'a> {
 /// How [`JobsPlan::apply`] has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "some changes may not have been written"]
-#[non_exhaustive]
 pub enum Ending {
     /// Every change is written.
     Complete,

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
-use aedile_log::View;
-use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader};
+use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader, View};
 use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::internal::{PlannedPass, plan_pass};
-use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
-use aedile_runtime::{Plan, PlanParts, WithReclaimed};
+use aedile_runtime::plan::{PlannedPass, plan_pass};
+use aedile_runtime::{
+    Parts, Plan, PlanParts, Runtime, RuntimeHandle, RuntimeOptions, Services, WithReclaimed,
+};
 use aedile_state::State;
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
@@ -22,12 +22,12 @@ use crate::Error;
 use crate::check::{NodeSettings, log_store_properties};
 use crate::connection::with_reader;
 use crate::inspect::listing::Listing;
+use crate::older_nodes::OlderNodes;
 use crate::standalone::own_schema::check_own_schema;
 use crate::standalone::{self, StoreUse};
 
 /// A node's configuration.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Node {
     /// The metadata database.
     pub url: MetaUrl,
@@ -54,14 +54,6 @@ pub struct Node {
     /// Whether to record in the database that no PicoMQ uses it, so that Aedile truncates its log
     /// and backs it up. Later nodes do not need this.
     pub standalone: bool,
-}
-
-/// [`Node::plan`], with what the plugins that use outside services say, and what its text shows.
-///
-/// # Errors
-/// The same.
-pub async fn plan_with_reports(node: Node) -> Result<(PlannedPass, Listing), Error> {
-    node.plan_pass().await
 }
 
 impl Node {
@@ -112,7 +104,7 @@ impl Node {
     /// As for [`Node::open`] and [`Runtime::start`].
     pub async fn start(self) -> Result<RuntimeHandle, Error> {
         let parts = self.open().await?;
-        Ok(Runtime::start_with(self.runtime, parts, self.services).await?)
+        Ok(Runtime::start(self.runtime, parts, self.services).await?)
     }
 
     /// Checks the store, the database and the settings, logs any warnings, and opens the adapters.
@@ -131,16 +123,18 @@ impl Node {
             Box::pin(self.check_standalone(&store)).await?;
         }
         if let Some(path) = self.url.path() {
-            aedile_storage::internal::prepare_database(path, self.standalone);
+            aedile_storage::prepare_database(path, self.standalone);
         }
         let log = Log::open_with(&self.url, self.log.clone(), self.dialect, clock.clone()).await?;
         let keeper = async {
+            let older_nodes = OlderNodes::read(&log).await;
+            older_nodes.except(&self.runtime.node).check_supported()?;
             if self.standalone {
                 let RuntimeOptions { node, builtins, .. } = &self.runtime;
                 Box::pin(standalone::declare(&log, &store, node, builtins)).await?;
             }
             review::before_start(&self.settings(), &log.view())?;
-            aedile_log::internal::index_history(&log);
+            aedile_log::index_history(&log);
             Ok(Keeper::start(self.lease.clone(), clock.clone())?)
         };
         match keeper.await {
@@ -172,17 +166,21 @@ impl Node {
         Ok(Arc::new(engine))
     }
 
-    /// Shows what a pass of this node would do now, after the checks of [`Node::open`] on its
-    /// settings. Writes nothing.
+    /// The plan of [`Node::plan_pass`].
     ///
     /// # Errors
-    /// The store or the database fails, or the settings are unsafe for it.
+    /// As for [`Node::plan_pass`].
     pub async fn plan(self) -> Result<WithReclaimed<Plan>, Error> {
         let (pass, _) = self.plan_pass().await?;
         Ok(pass.plan)
     }
 
-    async fn plan_pass(self) -> Result<(PlannedPass, Listing), Error> {
+    /// Shows what a pass of this node would do now, after the checks of [`Node::open`] on its
+    /// settings. Writes nothing. The listing says which parts concern this cluster.
+    ///
+    /// # Errors
+    /// The store or the database fails, or the settings are unsafe for it.
+    pub async fn plan_pass(self) -> Result<(PlannedPass, Listing), Error> {
         let clock = self.clock.clone();
         let engine = self.start_engine()?;
         let store = Store::open(&self.storage, self.store.clone(), clock.clone())?;

@@ -5,8 +5,7 @@ use aedile_log::View;
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
 use aedile_runtime::control::{self, NodeConfig, Uncommitted};
 use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
-use aedile_state::internal::Mode;
-use aedile_state::{PICOMQ_PREFIXES, Registry, State};
+use aedile_state::{Mode, PICOMQ_PREFIXES, Registry, State};
 use serde_json::Value;
 
 use crate::Error;

@@ -1,6 +1,7 @@
 //! Lists and verifies the archive.
 
-use aedile_runtime::internal::{self as format, ArchiveError, Chain, Lineage, find_fork, replay};
+use aedile_runtime::archive;
+use aedile_runtime::archive::{ArchiveError, Chain, Lineage, find_fork, replay};
 use aedile_storage::Store;
 use serde::Serialize;
 
@@ -10,7 +11,6 @@ use crate::{Cluster, Error};
 /// What can be restored.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Backups {
     /// The chains, newest first.
     #[cfg_attr(feature = "openapi", schema(inline))]
@@ -24,7 +24,6 @@ pub struct Backups {
 /// A snapshot and the log segments that follow it. Times are Unix milliseconds.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct BackupChain {
     /// Its folder below `aedile/backup/`.
     pub name: String,
@@ -68,7 +67,7 @@ impl Backups {
     pub async fn read(store: &Store, verify: bool, progress: &Progress) -> Result<Self, Error> {
         store.check().await?;
         let mut chains = Vec::new();
-        let listed = format::list(store).await?;
+        let listed = archive::list(store).await?;
         let mut lineage = None;
         for chain in listed.iter().rev() {
             let mut listed = BackupChain::of(chain);

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::internal::rows_of_reader;
 use aedile_log::{Reader, View};
 use aedile_runtime::RuntimeOptions;
-use aedile_runtime::internal::{
-    Addition, Chain, CheckDepth, Head, RefusalKind, Unusable, check_admission, note_failure,
-    raise_serial, verify_objects_with_reader, why_pending,
+use aedile_runtime::admission::{CheckDepth, RefusalKind, check_admission};
+use aedile_runtime::archive::{
+    Addition, Chain, Head, Unusable, note_failure, raise_serial, why_pending,
 };
-use aedile_state::Command;
-use aedile_state::internal::Mode;
+use aedile_runtime::guard::verify_objects_with_reader;
+use aedile_state::{Command, Mode};
 use aedile_storage::Store;
 
 use super::{BackupChain, Progress};
@@ -144,7 +143,7 @@ async fn archive_rows(
 ) -> Result<(), Error> {
     let archived = head.continuable(&view.state, time);
     let first = archived.map_or(view.index, |archived| archived + 1);
-    let rows = rows_of_reader(reader, first, view.index).await?;
+    let rows = reader.rows(first, view.index).await?;
     let has_last = rows.last().is_some_and(|(index, _)| *index == view.index);
     let mut rows: Vec<_> = rows.into_iter().map(|(_, row)| Arc::from(row)).collect();
     let addition = match archived {

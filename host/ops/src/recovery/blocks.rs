@@ -1,8 +1,8 @@
 //! Reads stored record batches, and writes them into new data objects.
 
 use aedile_state::StreamId;
-use aedile_storage::internal::{Batch, IndexEntry, ObjectWriter, Source, read};
-use aedile_storage::{StorageError, Store};
+use aedile_storage::source::{Source, read};
+use aedile_storage::{Batch, IndexEntry, ObjectWriter, StorageError, Store};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 

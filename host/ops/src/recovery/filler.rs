@@ -2,10 +2,9 @@
 
 use std::ops::Range;
 
-use aedile_state::internal::names;
-use aedile_state::{Dialect, Stream};
-use aedile_storage::internal::payload::{self, envelope, framed, kafka_batch};
-use aedile_storage::internal::{Batch, ObjectWriter};
+use aedile_state::{Dialect, Stream, names};
+use aedile_storage::payload::{self, envelope, framed, kafka_batch};
+use aedile_storage::{Batch, ObjectWriter};
 use bytes::Bytes;
 
 /// The longest gap that is filled with one record for each offset. PicoMQ makes a larger filler

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::{self as archive, Chain, ReplayStep, generation, replay};
-use aedile_state::internal::{contradiction, is_deleted};
+use aedile_log::StoredLog;
+use aedile_runtime::archive;
+use aedile_runtime::archive::{Chain, ReplayStep, generation, replay};
 use aedile_state::{
     Action, Command, Dialect, Entry, ObjectId, ObjectKind, ObjectRef, State, Stream, StreamId,
-    codec,
+    codec, contradiction, is_deleted,
 };
 use aedile_storage::Store;
 
@@ -367,8 +367,7 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use aedile_state::internal::Repair;
-    use aedile_state::{NodeId, StreamState};
+    use aedile_state::{NodeId, Repair, StreamState};
 
     use super::*;
 

@@ -25,30 +25,23 @@ mod undelete;
 
 use std::sync::{Mutex, PoisonError};
 
-use aedile_state::internal::names;
+use aedile_state::names;
 
 pub use self::archive::{BackupChain, Backups};
 pub use self::offsets::Offsets;
 pub use self::rename::{Rename, Renamed};
 pub use self::restore::{
-    Base, Changes, Consent, Diagnosis, LeftOut, NameChange, PluginChange, PluginChangeKind,
-    ProducerReset, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport, RestoredStream,
-    StreamRecords,
+    Base, Changes, Consent, Diagnosed, Diagnosis, LeftOut, NameChange, PluginChange,
+    PluginChangeKind, ProducerReset, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport,
+    RestoredStream, StreamRecords, rebuild_snapshot, restore_or_diagnose,
 };
 pub(crate) use self::restore::{WalComparison, compare_wal};
 pub(crate) use self::status::reported_health;
-pub use self::status::{BACKUP_PLUGIN, BackupStatus};
+pub use self::status::{BACKUP_PLUGIN, BackupStatus, backup_status};
 pub use self::undelete::{
     DeletedPartition, DeletedStream, DeletedStreams, Undelete, UndeleteOutcome, UndeleteReport,
+    undelete,
 };
-
-/// The same operations on connections that the caller has. Not a stable interface.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::restore::{Diagnosed, rebuild_snapshot, restore_or_diagnose};
-    pub use super::status::backup_status;
-    pub use super::undelete::undelete;
-}
 
 /// The most requests to the store at a time.
 const CONCURRENCY: usize = 32;

@@ -8,7 +8,6 @@ use serde::Serialize;
 /// A range of a stream's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Offsets {
     /// The first offset.
     pub start: u64,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aedile_state::{NodeId, Stream};
-use aedile_storage::internal::{Layout, Source, create_object, layout, wal_prefix};
-use aedile_storage::{KeyKind, Store, key_kind};
+use aedile_storage::source::{Layout, Source, create_object, layout};
+use aedile_storage::{KeyKind, Store, key_kind, wal_prefix};
 
 use super::blocks::{self, Block};
 use super::filler::Format;
@@ -158,7 +158,7 @@ impl NewObject {
         store: &Store,
         id: u64,
         stream: &Stream,
-    ) -> Result<Option<aedile_storage::internal::Batch>, Error> {
+    ) -> Result<Option<aedile_storage::Batch>, Error> {
         let Some(source) = store.head(id).await?.as_ref().map(Source::from) else {
             return Ok(None);
         };

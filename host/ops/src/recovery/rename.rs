@@ -1,9 +1,8 @@
 //! Gives a recovered stream its name and content type.
 
 use aedile_log::Log;
-use aedile_state::internal::NameRecord;
-use aedile_state::internal::names::{self, RECOVERED_PREFIX};
-use aedile_state::{Command, Registry, State, Value};
+use aedile_state::names::{self, RECOVERED_PREFIX};
+use aedile_state::{Command, NameRecord, Registry, State, Value};
 use serde::Serialize;
 
 use super::online::{CATCH_UP, check_name, propose};
@@ -14,7 +13,6 @@ const CONTENT_TYPE_BYTES: usize = 255;
 
 /// A request to rename a stream that a restore has named `/recovered/<id>`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Rename {
     /// Its present name, or its id.
     pub from: String,
@@ -40,7 +38,6 @@ impl Rename {
 
 /// The result of a rename or of its preview.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Renamed {
     /// The old name.
     pub from: String,

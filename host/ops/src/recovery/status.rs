@@ -1,8 +1,7 @@
 //! The state of the archive, as the nodes report it.
 
 use aedile_log::NodeRecord;
-use aedile_runtime::internal::{ArchiveHealth, Heartbeat};
-use aedile_runtime::{PluginState, Role, Status};
+use aedile_runtime::{ArchiveHealth, Heartbeat, PluginState, Role, Status};
 use serde::Serialize;
 
 use crate::change::rollout;
@@ -13,7 +12,6 @@ pub const BACKUP_PLUGIN: &str = "backup";
 /// How current and how large the archive is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct BackupStatus {
     /// The latest time at which it had every change, in Unix milliseconds by the database's clock.
     #[cfg_attr(feature = "openapi", schema(required))]
@@ -77,9 +75,9 @@ pub fn backup_status(nodes: &[NodeRecord], now: i64) -> Option<BackupStatus> {
 }
 
 impl BackupStatus {
-    /// What the built-in plugin's gauges say on a node, which is all that version 0.1.1 reports.
+    /// What the built-in plugin's gauges say on a node, which may have stopped since.
     /// `None` if its plugin has not run or is disabled.
-    pub fn of(node: &Status) -> Option<Self> {
+    fn of(node: &Status) -> Option<Self> {
         let plugin = node
             .plugins
             .iter()
@@ -97,7 +95,7 @@ impl BackupStatus {
     }
 
     /// The report of the node whose plugin ran last.
-    pub fn latest<'a>(nodes: impl Iterator<Item = &'a Status>) -> Option<Self> {
+    fn latest<'a>(nodes: impl Iterator<Item = &'a Status>) -> Option<Self> {
         let ran = |node: &Status| {
             let plugin = node
                 .plugins

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use aedile_log::{Log, Reader, View};
 use aedile_runtime::RuntimeOptions;
+use aedile_runtime::control::delete_keys;
 use aedile_runtime::guard::{StoreVerdict, verify_store_with_reader};
-use aedile_runtime::internal::delete_keys;
 use aedile_state::State;
-use aedile_storage::internal::{CLUSTER_ID_KEY, own_key};
-use aedile_storage::{FileError, FileKey, Store, Stored};
+use aedile_storage::{CLUSTER_ID_KEY, FileError, FileKey, Store, Stored};
 use futures_util::future::try_join_all;
 use serde::Serialize;
 
+pub use self::modules::{PrunedModules, prune_with_modules};
 pub use self::plugin::Purge;
 pub use self::uninstall::{Uninstall, Uninstalled};
 use crate::{Cluster, Error};
@@ -28,7 +28,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What is removed, or would be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Removed {
     /// Keys in the metadata.
     pub keys: u64,
@@ -63,7 +62,8 @@ impl Selection {
 
     async fn add_files(&mut self, store: &Store, prefix: &str) -> Result<(), Error> {
         for file in list_files(store, prefix).await? {
-            self.files.push(own_key(&file.key).map_err(file_error)?);
+            self.files
+                .push(FileKey::own(&file.key).map_err(file_error)?);
             self.totals.files += 1;
             self.totals.file_bytes = self.totals.file_bytes.saturating_add(file.size);
         }

@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 
 use aedile_clock::SharedClock;
 use aedile_log::{Log, Reader};
+use aedile_runtime::archive::{Head, Lineage, archived_modules, named_modules};
 use aedile_runtime::control::Prune;
-use aedile_runtime::internal::{self as runtime, Head, Lineage, archived_modules, named_modules};
+use aedile_runtime::{archive, control};
 use aedile_state::State;
-use aedile_storage::internal::own_key;
-use aedile_storage::{MODULE_PREFIX, ModuleDigest, Store, Stored};
+use aedile_storage::{FileKey, MODULE_PREFIX, ModuleDigest, Store, Stored};
 use futures_util::future::try_join_all;
 use serde::Serialize;
 
@@ -25,7 +25,6 @@ const GRACE_MS: i64 = 3_600_000;
 
 /// The modules in the store, by what a prune does with them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct PrunedModules {
     /// Those that are deleted, or would be.
     pub deleted: u64,
@@ -84,8 +83,8 @@ pub(super) async fn in_backups(
     state: &State,
 ) -> Result<BTreeSet<String>, Error> {
     let head = Head::of_reader(store, reader).await?;
-    let fork = runtime::find_fork(store, &head.chains, &Lineage::of(state)).await?;
-    let refusal = (runtime::why_pending(state).map(str::to_owned))
+    let fork = archive::find_fork(store, &head.chains, &Lineage::of(state)).await?;
+    let refusal = (archive::why_pending(state).map(str::to_owned))
         .or_else(|| head.refusal(state))
         .or_else(|| fork.map(|fork| format!("the archive has two histories: {fork}")));
     if let Some(reason) = refusal {
@@ -109,7 +108,10 @@ pub(super) async fn delete<'a>(
             .iter()
             .filter(|module| !used.contains(module.digest()))
             .collect();
-        let keys: Result<Vec<_>, _> = unused.iter().map(|module| own_key(&module.0.key)).collect();
+        let keys: Result<Vec<_>, _> = unused
+            .iter()
+            .map(|module| FileKey::own(&module.0.key))
+            .collect();
         let keys = keys.map_err(file_error)?;
         let gate = || deletion.time_left(clock);
         try_join_all(keys.iter().map(|key| store.delete_file(key, &gate)))
@@ -120,7 +122,7 @@ pub(super) async fn delete<'a>(
     }
     let now = log.database_now().await?.0;
     let expired = module_use::expired_keys(&log.view().state, now);
-    runtime::delete_keys(log, &expired).await?;
+    control::delete_keys(log, &expired).await?;
     Ok(deleted)
 }
 

@@ -1,8 +1,9 @@
 //! Removes the keys, files and modules of a removed plugin.
 
 use aedile_log::{Log, Reader};
-use aedile_runtime::control::{self, Prune};
-use aedile_runtime::internal::{PLUGIN_KEYS, named_modules, state_version_key};
+use aedile_runtime::archive::named_modules;
+use aedile_runtime::control::{self, Prune, state_version_key};
+use aedile_runtime::guard::PLUGIN_KEYS;
 use aedile_storage::{FileKey, Store};
 
 use super::modules::{self, Module};
@@ -15,7 +16,6 @@ use crate::{Cluster, Error, check_name};
 
 /// What purging a plugin deletes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Purge {
     /// Its revisions.
     pub history: Prune,

@@ -1,15 +1,15 @@
 //! Removes Aedile from a PicoMQ cluster.
 
 use aedile_lease::{Freezer, RESERVED};
-use aedile_log::{Reader, View, internal};
-use aedile_runtime::internal::{
-    Admission, CheckDepth, Excluded, Lineage, PLUGIN_KEYS, check_admission, is_pending,
-};
+use aedile_log::{Reader, View};
+use aedile_runtime::admission::{Admission, CheckDepth, check_admission};
+use aedile_runtime::archive::{Excluded, Lineage, is_pending};
+use aedile_runtime::guard::PLUGIN_KEYS;
 use aedile_runtime::parked::ParkedList;
 use aedile_runtime::{LeaseStatus, hold};
-use aedile_state::internal::Mode;
-use aedile_storage::Store;
-use aedile_storage::internal::{CLUSTER_ID_KEY, OWN_PREFIX, PRESENCE_KEY, own_key};
+use aedile_state::Mode;
+use aedile_storage::FileKey;
+use aedile_storage::{CLUSTER_ID_KEY, OWN_PREFIX, PRESENCE_KEY, Store};
 use serde::Serialize;
 
 use super::{REQUEST_TIMEOUT, Removed, Selection};
@@ -23,7 +23,6 @@ const CLUSTER_FILES: [&str; 2] = [PRESENCE_KEY, CLUSTER_ID_KEY];
 
 /// How to uninstall. The default is a preview that keeps the files.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Uninstall {
     /// Remove. Otherwise only report.
     pub write: bool,
@@ -33,7 +32,6 @@ pub struct Uninstall {
 
 /// What an uninstall has removed, or would remove.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Uninstalled {
     /// Whether this is more than a preview.
     pub written: bool,
@@ -66,7 +64,7 @@ impl Cluster {
             let freezer = Freezer::new(self.url.expose(), self.clock.clone());
             freezer.unfreeze().await?;
             freezer.end_reservation().await?;
-            internal::drop_own_tables(&self.url, &self.clock).await?;
+            aedile_log::drop_own_tables(&self.url, &self.clock).await?;
         }
         Ok(report)
     }
@@ -104,7 +102,7 @@ impl Cluster {
         let mut report = Uninstalled {
             written: request.write,
             removed: selection.totals,
-            tables: internal::own_tables(reader).await?,
+            tables: reader.own_tables().await?,
             releases_lease: leases.iter().any(blocks),
             standalone: Mode::of(&view.state).is_reported_as_standalone(),
             warnings: warnings(&view),
@@ -169,7 +167,7 @@ async fn release(store: &Store) -> Option<String> {
     for key in CLUSTER_FILES {
         let deleting = async {
             store
-                .delete_file(&own_key(key)?, &|| Some(REQUEST_TIMEOUT))
+                .delete_file(&FileKey::own(key)?, &|| Some(REQUEST_TIMEOUT))
                 .await
         };
         if let Err(error) = deleting.await {

@@ -2,7 +2,7 @@
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
-use aedile_runtime::internal::{approved_key, delete_keys, put_approval, write_keys};
+use aedile_runtime::control::{approved_key, delete_keys, put_approval, write_keys};
 
 use super::requested::{CATCH_UP, editor};
 use super::{HeldRun, RequestedRun};

@@ -1,8 +1,8 @@
 //! Reads the runs that plugins hold for approval. It has no clock or I/O.
 
-use aedile_engine::internal::shorten;
+use aedile_engine::shorten;
 use aedile_runtime::control;
-use aedile_runtime::internal::{Versions, approved_key, held_key};
+use aedile_runtime::control::{Versions, approved_key, held_key};
 use aedile_state::State;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,6 @@ const MAX_ROUNDING_MS: i64 = 999;
 /// A run that a plugin holds until an operator approves it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct HeldRun {
     /// The plugin's name.
     pub plugin: String,

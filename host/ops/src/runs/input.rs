@@ -1,7 +1,7 @@
 //! Checks that a run's input will be read: by the plugin, or by the host as an approval.
 
 use aedile_engine::Grant;
-use aedile_runtime::internal::Heartbeat;
+use aedile_runtime::Heartbeat;
 use serde_json::{Map, Value};
 
 use crate::change::local;
@@ -33,7 +33,7 @@ pub(crate) async fn check(editor: &Editor<'_>, input: &str) -> Result<(), Error>
     Ok(())
 }
 
-/// The plugin's grants. `None` for a plugin file on nodes up to 0.1.1, which do not report them.
+/// The plugin's grants, unless neither a revision nor a heartbeat has them.
 async fn grants(editor: &Editor<'_>) -> Result<Option<Vec<String>>, Error> {
     let current = editor.current()?;
     if current.previous == 0 || current.removed.is_some() {

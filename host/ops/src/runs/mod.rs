@@ -10,19 +10,16 @@ pub(crate) mod search;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use aedile_log::internal::{Condition, RowKind, RunHistory};
-use aedile_log::{LogError, Reader, RunRecord};
-use aedile_runtime::control;
-pub use aedile_runtime::control::{RequestedRun, RunState, WaitKind, WaitReason};
-pub use aedile_runtime::internal::Declared;
-use aedile_runtime::internal::Heartbeat;
+use aedile_log::{Condition, LogError, Reader, RowKind, RunHistory, RunRecord};
+pub use aedile_runtime::control::{Declared, RequestedRun, RunState, WaitKind, WaitReason};
+use aedile_runtime::{Heartbeat, control};
+pub use requested::{RequestPage, RunTarget, follow_request, request_page};
+pub use retry::{Retried, Retry};
+pub use search::{RunSearch, known_plugins};
 
 pub use self::approve::{approve, held, held_in_group};
 pub use self::held::HeldRun;
-pub use self::requested::{
-    Requested, RunQueue, cancel, find, input_to_repeat, is_id, list, repeat, request,
-    request_with_input, wait,
-};
+pub use self::requested::{Requested, RunQueue, cancel, find, input_to_repeat, is_id, list};
 use crate::{Cluster, Error, check_name};
 
 /// How often to look for new runs.

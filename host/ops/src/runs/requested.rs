@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
-use aedile_log::internal::{Condition, RowKind, RunHistory};
-use aedile_log::{Log, RunRecord};
-use aedile_runtime::control::{self, RequestedRun, RunState};
-use aedile_runtime::internal::{
-    Items, RequestFilter, RunDetail, RunOutcome, Tables, awaits_approval, cancel_run, plugin_of,
+use aedile_log::{Condition, Log, RowKind, RunHistory, RunRecord};
+use aedile_runtime::control::{
+    self, RequestFilter, RequestedRun, RunState, Tables, awaits_approval, cancel_run, plugin_of,
     resume_run,
 };
-use aedile_runtime::runs::{self, Run};
+use aedile_runtime::runs::Run;
+use aedile_runtime::{Items, RunDetail};
 use aedile_state::State;
 use serde_json::json;
 
@@ -71,7 +70,6 @@ type WaitObserver<'a> = &'a (dyn Fn(&RequestedRun) + Sync);
 
 /// A requested run, and its result so far.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Requested {
     /// The request's time, in Unix milliseconds.
     pub at: i64,
@@ -231,53 +229,15 @@ impl<'a> RunQueue<'a> {
     }
 
     async fn refresh(&self, request: &RequestedRun) -> Result<RequestedRun, Error> {
-        match Tables::Log(self.log)
-            .find(&self.log.view().state, &request.id)
-            .await?
-        {
-            Some(current) => Ok(current),
-            None => self.served_by_earlier_release(request).await,
-        }
-    }
-
-    /// A leader of an earlier release records only who asked for a run. That identifies it if the
-    /// author had no other.
-    async fn served_by_earlier_release(
-        &self,
-        request: &RequestedRun,
-    ) -> Result<RequestedRun, Error> {
-        let since = [Condition::EndedSince(UnixMillis(request.at))];
-        let query = RowKind::Runs(Some(&request.plugin)).matching(&since);
-        let records = self.log.records();
-        let mut candidates = RunHistory::Records(&records)
-            .newest(query, usize::MAX)
-            .await?;
-        candidates.retain(|run| {
-            let detail = RunDetail::of(run);
-            detail.requests.is_none()
-                && detail.asked_by.contains(&request.who)
-                && !RunOutcome::parse(&run.outcome).continues_attempt()
-        });
-        let [run] = &candidates[..] else {
-            return Err(Error::Backend(
-                format!(
-                    "run {} has ended, but its outcome is not recorded, probably because the leader \
-                     runs an earlier release; see `aedile plugin logs {}`",
-                    request.id, request.plugin
-                )
-                .into(),
-            ));
-        };
-        let mut request = request.clone();
-        request.state = if runs::failed(run) {
-            RunState::Failed
-        } else {
-            RunState::Succeeded
-        };
-        request.attempts += 1;
-        request.ended = Some(run.ended.0);
-        request.last_run = Some(Run::new(run));
-        Ok(request)
+        let RequestedRun { id, plugin, .. } = request;
+        let view = self.log.view();
+        let current = Tables::Log(self.log).find(&view.state, id).await?;
+        current.ok_or_else(|| {
+            let reason = format!(
+                "run {id} has ended, but its outcome is not recorded; see `aedile plugin logs {plugin}`"
+            );
+            Error::Backend(reason.into())
+        })
     }
 
     /// The history entry of the tick that ended a run. If the history has lost it, the entry has no
@@ -366,45 +326,11 @@ pub fn is_id(text: &str) -> bool {
     plugin_of(text).is_some()
 }
 
-/// Asks the leader for a run, and waits up to `timeout` for its result. A timeout does not
-/// withdraw the request.
-///
-/// # Errors
-/// The plugin is unknown or disabled, its queue is full, or the database fails.
-pub async fn request(
-    cluster: &Cluster,
-    plugin: &str,
-    author: &Author,
-    timeout: Duration,
-) -> Result<Requested, Error> {
-    request_with_input(cluster, plugin, author, None, timeout).await
-}
-
-/// [`request`] with JSON text as the run's input.
-///
-/// # Errors
-/// As [`Editor::request_run`].
-pub async fn request_with_input(
-    cluster: &Cluster,
-    plugin: &str,
-    author: &Author,
-    input: Option<&str>,
-    timeout: Duration,
-) -> Result<Requested, Error> {
-    let target = RunTarget::New {
-        plugin,
-        input,
-        author,
-        force: false,
-    };
-    follow_request(cluster, target, timeout, &|_| {}).await
-}
-
 /// Requests a run unless it exists, and waits up to `timeout` for its result. Meanwhile `observer`
 /// regularly sees what it waits for.
 ///
 /// # Errors
-/// As [`Editor::request_run`], [`RunQueue::find`], [`input_to_repeat`] and [`RunQueue::wait`].
+/// As [`Editor::submit_run`], [`RunQueue::find`], [`input_to_repeat`] and [`RunQueue::wait`].
 pub async fn follow_request(
     cluster: &Cluster,
     target: RunTarget<'_>,
@@ -490,32 +416,6 @@ pub fn input_to_repeat(earlier: &RequestedRun) -> Result<Option<&str>, Error> {
         earlier.id,
         earlier.state.as_str()
     )))
-}
-
-/// Requests a new run with the plugin and input of one that has ended.
-///
-/// # Errors
-/// As [`find`], [`input_to_repeat`] and [`request_with_input`].
-pub async fn repeat(
-    cluster: &Cluster,
-    id: &str,
-    author: &Author,
-    timeout: Duration,
-) -> Result<Requested, Error> {
-    let target = RunTarget::Repeat {
-        id,
-        author,
-        force: false,
-    };
-    follow_request(cluster, target, timeout, &|_| {}).await
-}
-
-/// Waits up to `timeout` for the run with this id.
-///
-/// # Errors
-/// As [`RunQueue::find`] and [`RunQueue::wait`].
-pub async fn wait(cluster: &Cluster, id: &str, timeout: Duration) -> Result<Requested, Error> {
-    follow_request(cluster, RunTarget::Existing(id), timeout, &|_| {}).await
 }
 
 /// Cancels a run. A waiting one ends at once. A running one is [`RunState::Cancelling`] until its

@@ -3,12 +3,11 @@
 mod decide;
 
 use aedile_clock::SharedClock;
-use aedile_log::Log;
-use aedile_log::internal::RunHistory;
-use aedile_runtime::control::{self, ModuleRef, RequestedRun};
-use aedile_runtime::internal::{
-    Declared, Doubt, RECENT_ENTRIES, Repetition, RunOrigin, Tables, UnsettledRun, cancel_run,
-    continuation, latest_number, module_of,
+use aedile_log::{Log, RunHistory};
+use aedile_runtime::RECENT_ENTRIES;
+use aedile_runtime::control::{
+    self, Declared, Doubt, ModuleRef, Repetition, RequestedRun, RunOrigin, Tables, UnsettledRun,
+    cancel_run, continuation, latest_number, module_of,
 };
 use aedile_state::State;
 
@@ -16,7 +15,7 @@ use self::decide::{Decision, Evidence, HistoryEntry, decide};
 use super::requested::CATCH_UP;
 use super::search::{RunSearch, latest_entries};
 use super::{RunQueue, is_id};
-use crate::change::older_nodes;
+use crate::older_nodes::OlderNodes;
 use crate::{Editor, Error};
 
 /// The built-in jobs that repeat nothing unasked, and obey an operator's declaration.
@@ -24,14 +23,12 @@ const MARKING_JOBS: [&str; 2] = ["http", "sql"];
 
 /// The retry of a run, which has been found but not yet checked or queued.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Retry {
     evidence: Evidence,
 }
 
 /// A retry that is queued, or has succeeded.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Retried {
     /// Its request.
     pub request: RequestedRun,
@@ -72,7 +69,7 @@ impl Retry {
             is_marking: is_embedded && MARKING_JOBS.contains(&module_of(&plugin)),
             is_idempotent: Repetition::of_live(state, &plugin).is_some_and(Repetition::is_promised),
             declared: None,
-            repeating_node: older_nodes::repeating_node(log).await,
+            repeating_node: OlderNodes::read(log).await.repeating_node(),
             continuation: continuation(state, &plugin, &run_id),
             recent: HistoryEntry::all(latest_entries(history, &plugin, RECENT_ENTRIES).await?),
             revision_when_due: due.map(|due| revision_at(state, &plugin, due)),
@@ -109,7 +106,7 @@ impl Retry {
         let (log, run_id) = (editor.log, &self.evidence.run_id);
         let queue = RunQueue::new(log);
         let refuse = |reason| Error::Precondition(format!("cannot retry run {run_id}: {reason}"));
-        let (request, mut notes) = match decide(&self.evidence).map_err(refuse)? {
+        let (request, notes) = match decide(&self.evidence).map_err(refuse)? {
             Decision::Existing(id) => return existing(queue, &id).await,
             Decision::Queue { run, input, notes } => (
                 editor.submit(clock, input.as_deref(), Some(run)).await?,
@@ -120,7 +117,6 @@ impl Retry {
             cancel_run(log, &request.id, &format!("{first} retries the same run")).await?;
             return existing(queue, &first).await;
         }
-        notes.extend(older_nodes::retry_notes(log).await);
         Ok(Retried { request, notes })
     }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::{Condition, RowKind, RunHistory};
-use aedile_log::{LogError, NodeRecord, RunRecord};
-use aedile_runtime::internal::{Heartbeat, RunDetail, RunOutcome, is_run};
+use aedile_log::{Condition, LogError, NodeRecord, RowKind, RunHistory, RunRecord};
 use aedile_runtime::runs::Choice;
+use aedile_runtime::{Heartbeat, RunDetail, RunOutcome, is_run};
 
 /// How many of the newest runs contribute to [`known_plugins`].
 const RECENT_RUNS: usize = 200;
@@ -23,7 +22,6 @@ pub(crate) const HAS_DELETIONS: Condition<'static> = Condition::DetailContains(r
 
 /// A question to the run history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RunSearch {
     /// The runs that match a filter.
     Chosen(Choice),

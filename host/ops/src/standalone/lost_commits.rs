@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use aedile_log::{Log, LogError, LogHealth, View};
 use aedile_runtime::control;
-use aedile_runtime::internal::{Doubt, LossRecord};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_runtime::control::{Doubt, LossRecord};
+use aedile_state::{Mode, State};
 
 use crate::change::repeats::{REPORTED_MS, recently_unsettled};
 use crate::change::rollout::CATCH_UP_TIMEOUT;

@@ -8,17 +8,19 @@ mod store_use;
 
 use aedile_engine::Manifest;
 use aedile_log::Log;
-use aedile_runtime::Builtin;
-use aedile_runtime::control::{self, ModuleRef};
-use aedile_runtime::internal::{STANDALONE_REASON, claim_store, nonce, record_store};
-use aedile_state::internal::{Mode, STANDALONE_KEY};
-use aedile_state::{Command, State};
-use aedile_storage::Store;
-use aedile_storage::internal::{CLUSTER_ID_KEY, OWN_PREFIX, clock};
+use aedile_runtime::admission::claim_store;
+use aedile_runtime::control::{self, ModuleRef, STANDALONE_REASON};
+use aedile_runtime::{Builtin, nonce, record_store};
+use aedile_state::{Command, Mode, STANDALONE_KEY, State};
+use aedile_storage::{CLUSTER_ID_KEY, OWN_PREFIX, Store};
 
 pub(crate) use self::store_use::StoreUse;
 use crate::recovery::online::propose;
 use crate::{Author, Edit, Editor, Error};
+
+pub use admission::notices::{Effect, change_notice, log_notice};
+pub use new_cluster::{NewCluster, new_cluster};
+pub use own_schema::check_own_schema;
 
 /// The default plugins that have no work without PicoMQ.
 const PICOMQ_PLUGINS: [&str; 3] = ["cleaner", "expiry", "parts"];
@@ -117,7 +119,7 @@ pub(crate) async fn declare(
             Err(error) => return Err(error),
         }
     }
-    let id = format!("{:016x}", nonce(clock(store)));
+    let id = format!("{:016x}", nonce(store.clock()));
     let mark = Command::PutKvIfAbsent {
         key: STANDALONE_KEY.to_owned(),
         value: id.clone().into(),

@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 
 use aedile_log::Log;
-use aedile_runtime::control::{self, ModuleRef};
-use aedile_runtime::internal::{Lineage, Versions, assign_new_id, cancel_run, suspend_runs};
-use aedile_state::internal::Mode;
-use aedile_state::{Command, State};
-use aedile_storage::Store;
-use aedile_storage::internal::{CLUSTER_ID_KEY, PRESENCE_KEY, own_key, storage_error};
+use aedile_runtime::admission::assign_new_id;
+use aedile_runtime::archive::Lineage;
+use aedile_runtime::control::{self, ModuleRef, Versions, cancel_run, suspend_runs};
+use aedile_state::{Command, Mode, State};
+use aedile_storage::source::storage_error;
+use aedile_storage::{CLUSTER_ID_KEY, FileKey, PRESENCE_KEY, Store};
 use serde::Serialize;
 
 use crate::change::local;
@@ -25,7 +25,6 @@ const TARGET_KEY: &str = "aedile/new-cluster";
 
 /// What [`new_cluster`] has done.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct NewCluster {
     /// The address of its store.
     pub location: String,
@@ -112,7 +111,7 @@ async fn check(log: &Log, store: &Store, location: &str) -> Result<(), Error> {
 async fn sign_of_use(store: &Store, marks: &[&str]) -> Result<Option<String>, Error> {
     let failed = |error| storage_error(store, error);
     for &mark in marks {
-        let key = own_key(mark).map_err(failed)?;
+        let key = FileKey::own(mark).map_err(failed)?;
         if store.file_size(&key).await.map_err(failed)?.is_some() {
             return Ok(Some(mark.to_owned()));
         }

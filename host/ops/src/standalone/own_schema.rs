@@ -5,13 +5,11 @@
 //! log is this cluster's.
 
 use aedile_clock::SharedClock;
-use aedile_log::internal::{schema_of_reader, schema_of_url, view_before_hole};
 use aedile_log::{LogErrorKind, MetaUrl, Reader};
-use aedile_runtime::internal::{
-    Admission, CheckDepth, RefusalKind, check_admission, named_modules, records_other_store,
-};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_runtime::admission::{Admission, CheckDepth, RefusalKind, check_admission};
+use aedile_runtime::archive::named_modules;
+use aedile_runtime::records_other_store;
+use aedile_state::{Mode, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::Error;
@@ -27,11 +25,11 @@ pub async fn check_own_schema(
     storage: &StorageUri,
     clock: &SharedClock,
 ) -> Result<(), Error> {
-    let Some(named) = schema_of_url(url) else {
+    let Some(named) = url.schema() else {
         return Ok(());
     };
     let (found, is_foreign) = with_reader(Reader::open(url, clock), async |reader| {
-        let found = schema_of_reader(reader).unwrap_or_default();
+        let found = reader.schema().unwrap_or_default();
         let is_foreign = found != named && has_other_store(reader, storage, clock).await?;
         Ok::<_, Error>((found, is_foreign))
     })
@@ -52,7 +50,7 @@ async fn has_other_store(
     storage: &StorageUri,
     clock: &SharedClock,
 ) -> Result<bool, Error> {
-    let state = match view_before_hole(reader).await {
+    let state = match reader.view_before_hole().await {
         Ok(view) => view.state,
         // A missing or damaged log must remain open to a start or a restore.
         Err(error) if error.kind() == LogErrorKind::Content => return Ok(false),

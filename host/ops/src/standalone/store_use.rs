@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
-use aedile_storage::internal::{ARCHIVE_PREFIX, CLUSTER_ID_KEY, FILES_PREFIX, wal_prefix};
-use aedile_storage::{KeyKind, Listing, MODULE_PREFIX, StorageError, Store, Stored, key_kind};
+use aedile_storage::{
+    ARCHIVE_PREFIX, CLUSTER_ID_KEY, FILES_PREFIX, KeyKind, Listing, MODULE_PREFIX, StorageError,
+    Store, Stored, key_kind, wal_prefix,
+};
 
 const PAGE: usize = 1000;
 /// After this many pages of other keys, the search for PicoMQ's keys only takes samples.

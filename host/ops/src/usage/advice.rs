@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use aedile_log::{LogError, NodeRecord, Reader};
 use aedile_runtime::compat::{LeasePolicy, picomq_lease};
-use aedile_runtime::internal::{Heartbeat, OrphanDelays};
-use aedile_runtime::{LeaseStatus, control};
-use aedile_runtime::{OrphanOptions, PluginState, Role};
+use aedile_runtime::{
+    Heartbeat, LeaseStatus, OrphanDelays, OrphanOptions, PluginState, Role, control,
+};
 use aedile_state::State;
 
 use super::{Category, Usage};

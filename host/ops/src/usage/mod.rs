@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! # async fn example(cluster: aedile_ops::Cluster) -> Result<(), aedile_ops::Error> {
-//! let usage = cluster.usage(&aedile_ops::usage::Scan::default()).await?;
+//! let (usage, _) = cluster.usage(&aedile_ops::usage::Scan::default()).await?;
 //! println!("{} of {} bytes are reclaimable", usage.reclaimable_bytes, usage.total_bytes);
 //! # Ok(())
 //! # }
@@ -29,17 +29,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The database cannot be read, or the store cannot be listed at all.
-    pub async fn usage(&self, scan: &Scan) -> Result<Usage, Error> {
-        let (usage, _) = self.usage_with_listing(scan).await?;
-        Ok(usage)
-    }
-
-    /// [`Self::usage`], and what its text shows. Not a stable interface.
-    ///
-    /// # Errors
-    /// The same.
-    #[doc(hidden)]
-    pub async fn usage_with_listing(&self, scan: &Scan) -> Result<(Usage, Listing), Error> {
+    pub async fn usage(&self, scan: &Scan) -> Result<(Usage, Listing), Error> {
         let store = self.store()?;
         store.check().await?;
         with_reader(self.reader(), async |reader| {

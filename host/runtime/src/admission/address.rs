@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_log::Log;
-use aedile_log::internal::{FormerFile, addresses_of_log, former_sqlite_file};
+use aedile_log::{FormerFile, Log, former_sqlite_file};
 use aedile_state::{Command, State};
 
 use crate::control::confirmed_write::record_decision;
@@ -37,7 +36,7 @@ impl StoreKnowledge {
             return false;
         }
         let state = &log.view().state;
-        !is_pending(state) && is_elsewhere(state, &addresses_of_log(log))
+        !is_pending(state) && is_elsewhere(state, &log.addresses())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The wording of refusals. The reader may be on either side of a copy, so every
 //! piece of advice states its condition.
 
-use aedile_storage::internal::CLUSTER_ID_KEY;
+use aedile_storage::CLUSTER_ID_KEY;
 
 use super::presence::Presence;
 use crate::model::refusal::{Refusal, RefusalKind, STAGING_ADVICE};

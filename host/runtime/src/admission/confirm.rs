@@ -1,6 +1,6 @@
 //! An operator's decision that a standalone database and a store are the cluster.
 
-use aedile_log::internal::FormerFile;
+use aedile_log::FormerFile;
 use aedile_state::{Command, State};
 use aedile_storage::{StorageError, Store};
 

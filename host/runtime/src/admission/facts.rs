@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_log::internal::FormerFile;
+use aedile_log::FormerFile;
 
 use super::contents::Contents;
 use super::id::Pairing;

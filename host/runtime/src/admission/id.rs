@@ -8,10 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use aedile_log::Log;
-use aedile_state::internal::STANDALONE_KEY;
-use aedile_state::{Command, State};
-use aedile_storage::internal::{CLUSTER_ID_KEY, clock, read_cluster_file, write_cluster_file};
-use aedile_storage::{StorageError, Store};
+use aedile_state::{Command, STANDALONE_KEY, State};
+use aedile_storage::{CLUSTER_ID_KEY, StorageError, Store, read_cluster_file, write_cluster_file};
 use serde::{Deserialize, Serialize};
 
 use crate::control::confirmed_write::record_decision;
@@ -149,7 +147,7 @@ pub(super) async fn has_original(store: &Store, state: &State) -> bool {
         let mut files = directories.map(|directory| Path::new(directory).join(CLUSTER_ID_KEY));
         files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|bytes| bytes == id))
     };
-    let clock = clock(store);
+    let clock = store.clock();
     matches!(
         clock.timeout(LIMIT, clock.workers().run(search)).await,
         Ok(Ok(true))
@@ -157,7 +155,7 @@ pub(super) async fn has_original(store: &Store, state: &State) -> bool {
 }
 
 pub(super) fn random_token(store: &Store) -> String {
-    format!("{:016x}", nonce(clock(store)))
+    format!("{:016x}", nonce(store.clock()))
 }
 
 /// Writes the cluster's id to a store that is known to be its own, and notes that in the database.

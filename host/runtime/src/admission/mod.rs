@@ -19,9 +19,7 @@ pub(crate) mod presence;
 pub(crate) mod survey;
 
 use aedile_log::{LogError, Reader};
-use aedile_state::State;
-use aedile_state::internal::Mode;
-use aedile_storage::internal::clock;
+use aedile_state::{Mode, State};
 use aedile_storage::{StorageError, Store};
 use futures_util::future::BoxFuture;
 
@@ -34,7 +32,10 @@ use self::survey::{Depth, Survey};
 use crate::archive::ArchiveError;
 use crate::archive::head::Head;
 use crate::model::elapsed;
-use crate::model::refusal::{Refusal, RefusalKind};
+
+pub use crate::model::refusal::{Refusal, RefusalKind};
+pub use address::forget_addresses;
+pub use id::{assign_new_id, claim_store};
 
 /// What a database may do with a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,7 +168,7 @@ pub async fn is_store_in_use(store: &Store) -> Result<bool, ArchiveError> {
     let Some(id) = StoreId::read(store).await? else {
         return Ok(false);
     };
-    let now = clock(store).unix().0;
+    let now = store.clock().unix().0;
     let presence = Presence::read(store, &id).await?;
     Ok(presence.is_some_and(|presence| {
         presence.phase == Phase::Running && elapsed(presence.at, now) < OVERDUE

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use aedile_log::internal::{addresses_of_log, addresses_of_reader};
 use aedile_log::{LogError, NodeRecord, Reader};
 use async_trait::async_trait;
 
@@ -27,7 +26,7 @@ pub(crate) trait Database: Catalog {
 #[async_trait]
 impl Database for Tailed {
     fn addresses(&self) -> Vec<String> {
-        addresses_of_log(&self.0)
+        self.0.addresses()
     }
 
     async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError> {
@@ -44,7 +43,7 @@ impl Database for Tailed {
 #[async_trait]
 impl Database for Reader {
     fn addresses(&self) -> Vec<String> {
-        addresses_of_reader(self)
+        self.addresses()
     }
 
     async fn leases(&self) -> Result<Vec<LeaseStatus>, LogError> {

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use aedile_storage::internal::{PRESENCE_KEY, read_cluster_file, write_cluster_file};
-use aedile_storage::{StorageError, Store};
+use aedile_storage::{PRESENCE_KEY, StorageError, Store, read_cluster_file, write_cluster_file};
 use serde::{Deserialize, Serialize};
 
 use super::id::StoreId;

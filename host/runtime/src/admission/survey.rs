@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_log::{Log, LogError, View};
-use aedile_state::State;
-use aedile_state::internal::Mode;
-use aedile_storage::internal::{accepts_files, clock};
-use aedile_storage::{StorageError, Store};
+use aedile_state::{Mode, State};
+use aedile_storage::{StorageError, Store, accepts_files};
 
 use super::address::former_file;
 use super::contents::{Contents, LastBackup, last_backup};
@@ -114,7 +112,7 @@ impl<'a> Survey<'a> {
 
     /// Looks until the verdict no longer depends on time.
     pub(super) async fn conclude(&mut self, asker: Asker) -> Result<Option<Facts>, LogError> {
-        let clock = clock(self.store);
+        let clock = self.store.clock();
         let mut deadline = None;
         // This leaves more than one poll to nodes whose store has only just come back.
         self.credited_age = REFRESH;
@@ -143,7 +141,7 @@ impl<'a> Survey<'a> {
         if !Mode::of(&view.state).pairs_with_store() {
             return Ok(None);
         }
-        let clock = clock(self.store);
+        let clock = self.store.clock();
         let mut facts = Facts {
             asker,
             is_pending: is_pending(&view.state),
@@ -216,7 +214,7 @@ impl<'a> Survey<'a> {
 
     /// Ages the presence file by this process's own clock, from the first look on.
     fn follow(&mut self, presence: Option<Presence>, asker: &Asker) -> Option<Sighting> {
-        let clock = clock(self.store);
+        let clock = self.store.clock();
         let earlier = self.sighting.take();
         let presence = presence?;
         let stated = elapsed(presence.at, clock.unix().0);
@@ -250,7 +248,7 @@ impl<'a> Survey<'a> {
             age: Duration::ZERO,
             has_changed: true,
         };
-        self.sighting = Some((sighting, clock(self.store).boot()));
+        self.sighting = Some((sighting, self.store.clock().boot()));
     }
 
     async fn read_tables(&mut self, depth: Depth, facts: &mut Facts) -> Result<(), LogError> {

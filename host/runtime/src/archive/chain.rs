@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use aedile_storage::internal::{ARCHIVE_PREFIX, Source};
-use aedile_storage::{StorageError, Store, Stored};
+use aedile_storage::source::Source;
+use aedile_storage::{ARCHIVE_PREFIX, StorageError, Store, Stored};
 
 use super::file::Header;
 use crate::model::lineage::Position;

@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use aedile_log::{LogError, Reader, View};
-use aedile_state::State;
-use aedile_state::internal::contradiction;
+use aedile_state::{State, contradiction};
 use aedile_storage::Store;
 
 use super::chain::Chain;

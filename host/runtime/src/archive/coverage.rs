@@ -1,6 +1,6 @@
 //! The measure of a backup's health: when a readable chain last had every change of the database.
 
-use aedile_log::internal::is_routine;
+use aedile_log::is_routine;
 use aedile_log::{LogError, Reader, View};
 use aedile_state::{Action, Command, Dialect, Entry, codec};
 
@@ -26,7 +26,6 @@ fn is_dispensable(entry: &Entry) -> bool {
 
 /// A row up to which a readable chain has every change, and a time at which no change followed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Coverage {
     row: u64,
     /// In Unix milliseconds by the database's clock.

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use aedile_log::{Log, LogError, Reader, View};
-use aedile_state::internal::Mode;
-use aedile_state::{Command, State};
-use aedile_storage::internal::{self as storage, Source};
-use aedile_storage::{Gate, Store};
+use aedile_state::{Command, Mode, State};
+use aedile_storage::source::Source;
+use aedile_storage::{FileKey, Gate, Store, source};
 use futures_util::future::{BoxFuture, try_join};
 
 use super::chain::{self, Chain, File};
@@ -415,7 +414,7 @@ impl Head {
                 Err(_) => return Err(ArchiveError::Refused(reason.clone())),
             }
         }
-        let nonce = nonce(storage::clock(store));
+        let nonce = nonce(store.clock());
         let mut header = Header::new(&view.state, 0, view.index, time);
         let mut chain = match (&addition, self.chains.last()) {
             (Addition::Segment(rows), Some(newest)) => {
@@ -447,7 +446,7 @@ impl Head {
         };
         let bytes = compute(store, encode).await?;
         let bytes = bytes.map_err(|error| ArchiveError::Refused(error.to_string()))?;
-        let key = storage::archive_key(&chain.name_for(&header, nonce))?;
+        let key = FileKey::archive(&chain.name_for(&header, nonce))?;
         let file = File {
             source: Source {
                 key: key.as_str().to_owned(),
@@ -498,14 +497,14 @@ impl Head {
 
 /// Whether a file that is written now can be read back. Otherwise new chains would only pile up.
 async fn serves_new_files(store: &Store, gate: Gate<'_>) -> Result<bool, ArchiveError> {
-    let key = storage::archive_key(PROBE)?;
+    let key = FileKey::archive(PROBE)?;
     let source = Source {
         key: key.as_str().to_owned(),
         version: None,
         size: PROBE.len() as u64,
     };
     store.put_file(&key, PROBE.into(), gate).await?;
-    let read = storage::read(store, &source, 0..source.size).await;
+    let read = source::read(store, &source, 0..source.size).await;
     // A role that may not delete leaves this one file.
     let _ = store.delete_file(&key, gate).await;
     Ok(matches!(read, Ok(Some(_))))

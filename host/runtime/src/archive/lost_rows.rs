@@ -3,7 +3,7 @@
 //!
 //! It is kept in the run history, because a row in the log would turn an outdated database into a fork.
 
-use aedile_log::internal::OF_BACKUP;
+use aedile_log::OF_BACKUP;
 use aedile_log::{Log, LogError, Reader, RunRecord, View};
 use aedile_state::State;
 use serde::{Deserialize, Serialize};

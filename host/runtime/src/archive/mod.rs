@@ -17,7 +17,22 @@ pub(crate) mod replay;
 pub(crate) mod serial;
 
 use aedile_log::LogError;
-use aedile_storage::{FileError, StorageError, Store, internal as storage};
+use aedile_storage::{FileError, StorageError, Store};
+
+pub use crate::model::lineage::{
+    Abandoned, Excluded, Lineage, Position, REHEARSAL, RecordPosition, RestoreRecord,
+    STALE_RESTORE, is_pending, node_epochs, why_pending,
+};
+pub use chain::{Chain, File, group_below, list};
+pub use continuity::{Fork, History, Relation, find_fork, supersedes};
+pub use coverage::Coverage;
+pub use file::{GENERATION_KEY, Header, decode, encode, encode_snapshot, generation};
+pub use fork_record::{recorded_fork, recorded_fork_from_store};
+pub use head::{Addition, Head};
+pub use lost_rows::LostRows;
+pub use modules::{archived_modules, named_modules};
+pub use replay::{Replay, ReplayStep, Unusable, replay};
+pub use serial::{note_failure, raise_serial};
 
 /// Why an operation on the archive failed.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +65,6 @@ async fn compute<T: Send + 'static>(
     store: &Store,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ArchiveError> {
-    let result = storage::clock(store).workers().run(work).await;
+    let result = store.clock().workers().run(work).await;
     result.map_err(|error| ArchiveError::Refused(error.to_string()))
 }

@@ -1,7 +1,8 @@
 //! Reads a chain back into a state.
 
 use aedile_state::{Dialect, State, codec};
-use aedile_storage::{StorageError, Store, internal as storage};
+use aedile_storage::source;
+use aedile_storage::{StorageError, Store};
 use futures_util::{StreamExt as _, stream};
 
 use super::chain::{Chain, File};
@@ -125,7 +126,7 @@ async fn parse<T: Send + 'static>(
     limit: u64,
     parser: impl FnOnce(&[u8]) -> Result<(Header, T), String> + Send + 'static,
 ) -> Result<Result<(Header, T), Unusable>, ArchiveError> {
-    let parsed = match storage::read(store, &file.source, 0..file.source.size.min(limit)).await {
+    let parsed = match source::read(store, &file.source, 0..file.source.size.min(limit)).await {
         Ok(Some(bytes)) => compute(store, move || parser(&bytes)).await?,
         Ok(None) => Err("it has disappeared".to_owned()),
         Err(StorageError::Denied { reason, .. } | StorageError::Failed { reason, .. }) => {

@@ -4,7 +4,7 @@
 //! The number shows that it is outdated however much it has grown since, because only a database that
 //! continues the archive raises it.
 
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 use aedile_state::{Command, State};
 
 use super::file::generation;
@@ -67,7 +67,7 @@ pub(super) fn regression(earlier: &State, later: &State) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use aedile_state::internal::STANDALONE_KEY;
+    use aedile_state::STANDALONE_KEY;
 
     use super::super::file::GENERATION_KEY;
     use super::*;

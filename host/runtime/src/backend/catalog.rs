@@ -5,10 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::internal::{
-    Rows, backup_notes_of_log, backup_notes_of_reader, rows_of_log, rows_of_reader,
-};
-use aedile_log::{Log, LogError, Reader, RunRecord, Trace, View};
+use aedile_log::{Log, LogError, Reader, Rows, RunRecord, Trace, View};
 use aedile_state::{ObjectId, State, is_composite};
 use async_trait::async_trait;
 
@@ -48,11 +45,11 @@ impl Catalog for Tailed {
     }
 
     async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
-        backup_notes_of_log(&self.0).await
+        self.0.backup_notes().await
     }
 
     async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
-        rows_of_log(&self.0, first, last).await
+        self.0.rows(first, last).await
     }
 
     async fn current(&self) -> Result<Arc<View>, LogError> {
@@ -67,11 +64,11 @@ impl Catalog for Tailed {
 #[async_trait]
 impl Catalog for Reader {
     async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
-        backup_notes_of_reader(self).await
+        self.backup_notes().await
     }
 
     async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
-        rows_of_reader(self, first, last).await
+        self.rows(first, last).await
     }
 
     async fn current(&self) -> Result<Arc<View>, LogError> {

@@ -30,7 +30,6 @@ const DRIFT: i64 = 100;
 
 /// A disagreement between the database clock and an independent clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClockJump {
     /// How far the database clock is ahead, in milliseconds; negative if behind.
     pub by_ms: i64,

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use aedile_engine::wit::StreamRecord;
 use aedile_log::View;
-use aedile_state::internal::{Repair, names};
-use aedile_state::{Command, NodeId, State, Stream, StreamId, StreamState};
+use aedile_state::{Command, NodeId, Repair, State, Stream, StreamId, StreamState, names};
 
 use super::World;
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::SharedClock;
 use aedile_lease::{Authority, LeaseName, Term};
-use aedile_log::internal::{is_void, until_void};
-use aedile_log::{Answer, Fence, Log, LogError, View};
+use aedile_log::{Answer, Fence, Log, LogError, View, is_void, until_void};
 use aedile_state::{Command, ObjectId};
 use aedile_storage::{DeleteCheck, DeleteOutcome, Store};
 use async_trait::async_trait;
@@ -113,7 +112,7 @@ impl Backend for Live {
     }
 
     fn recent_rows(&self, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
-        aedile_log::internal::recent_rows(&self.log, first, last)
+        self.log.recent_rows(first, last)
     }
 
     fn catalog(&self) -> Option<Arc<dyn Catalog>> {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use aedile_sql::internal::{read_secret_file, secret_line, secret_text};
+use aedile_sql::{read_secret_file, secret_line, secret_text};
 
 /// A file may be on a network mount.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);

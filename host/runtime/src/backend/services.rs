@@ -20,7 +20,6 @@ use crate::model::trash::Delays;
 
 /// A node's optional outside services and further settings. The default has no service.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Services {
     /// Where to send trims and deletes by name. Without it, trims are appended to the log: see
     /// [`LOG_TRIM_WARNING`].
@@ -51,10 +50,8 @@ pub struct Services {
     /// The plugins to which a single pass is limited. If there are none, it runs all.
     pub only_plugins: Vec<String>,
     /// In the preflight of a jobs file, what its other jobs will have.
-    #[doc(hidden)]
     pub proposed_configs: Arc<ProposedConfigs>,
     /// Lets a watchdog tell a slow stop from one that hangs.
-    #[doc(hidden)]
     pub stop_progress: StopProgress,
     /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
     pub(crate) assume_configured: bool,

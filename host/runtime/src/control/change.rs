@@ -18,7 +18,6 @@ const MAX_REASON_CHARS: usize = 500;
 
 /// Why a change cannot be made. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ChangeError {
     /// There is no such plugin.
     #[error("{0}")]
@@ -116,18 +115,6 @@ impl Current {
                  To change a plugin in a node's plugin directory, edit its settings file"
             ),
         }))
-    }
-
-    /// The record that enables or disables the plugin.
-    ///
-    /// # Errors
-    /// As [`Current::wanted`].
-    pub fn switched(&self, name: &str, to: Action) -> Result<Record, ChangeError> {
-        Ok(Record {
-            action: to,
-            enabled: to == Action::Enable,
-            ..self.wanted(name)?
-        })
     }
 }
 

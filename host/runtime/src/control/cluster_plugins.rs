@@ -112,7 +112,7 @@ pub fn cluster_plugins(
                     leads,
                     seen: *seen,
                     canary_error: heartbeat
-                        .and_then(|heartbeat| heartbeat.canary_error(plugin))
+                        .and_then(|heartbeat| heartbeat.canary_error(&plugin.name))
                         .map(str::to_owned),
                     stores_health: heartbeat.is_none_or(|heartbeat| heartbeat.stores_health),
                     status: plugin.clone(),

@@ -14,7 +14,6 @@ use super::{Action, Record, revision_key};
 
 /// A job's relation to a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Membership {
     /// It is deployed, and was last applied under this name.
     Member(String),

@@ -13,8 +13,7 @@ const MAX_REPORTED_BYTES: usize = 2 << 10;
 
 type Patterns = BTreeSet<PluginPattern>;
 
-/// The plugins that have an entry for each service. `None` is unknown: the list is too long, or the
-/// node runs a release up to 0.1.3.
+/// The plugins that have an entry for each service. `None` is a list that is too long to report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Listings {
     http: Option<Patterns>,
@@ -36,7 +35,6 @@ impl Listings {
 
 /// A service that needs an entry in the node's configuration as well as a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ListedService {
     /// Outbound HTTP.
     Http,

@@ -27,7 +27,6 @@ pub(crate) const WAIT_REASON: &str = "the database lost an operator's decision";
 /// What one node knew about a loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LossRecord {
     /// When it was recorded, in Unix milliseconds by the database clock.
     pub at_ms: i64,

@@ -49,12 +49,10 @@ pub(crate) mod probation;
 pub(crate) mod prune;
 pub(crate) mod read;
 mod record;
-pub(crate) mod released;
 pub(crate) mod repetition;
 pub(crate) mod requested;
 pub(crate) mod resumable;
 pub(crate) mod rollback;
-mod run_limits;
 pub(crate) mod run_mark;
 pub(crate) mod run_now;
 pub(crate) mod settings;
@@ -66,6 +64,7 @@ pub(crate) mod stop_file;
 pub(crate) mod unchanged;
 pub(crate) mod unproven;
 pub(crate) mod unsettled;
+pub(crate) mod upgrade;
 pub(crate) mod versions;
 pub(crate) mod waiting;
 pub(crate) mod write;
@@ -73,42 +72,73 @@ pub(crate) mod write;
 #[cfg(test)]
 mod tests;
 
+pub use approval::requested_grants;
+pub use archiving::{ProposedConfigs, deployment_ranks};
 pub use change::{
     ChangeError, Current, Rollback, builtin_record, check_who, check_why, current,
     prepare_rollback, unreadable,
 };
+pub use cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
+pub use confirm::write_keys;
+pub use cron_history::{inherit_cron_times, last_in_force};
+pub use decisions::carried_decisions;
 pub use freeze::{freeze, freeze_scope, freezer_for, unfreeze};
-pub(crate) use instance::is_plugin_name;
+pub use group::{Membership, is_pruning};
+pub use held::{approved_key, awaits_approval, held_key, put_approval};
+pub use instance::{instance_name, instance_of, is_plugin_name, module_of};
+pub use job_health::due::{inherit_last_run, last_begun_time, last_run_time, unrecorded_run_time};
+pub use job_health::roster::KnownFacts;
+pub use lease_history::last_pass_warnings;
+pub use listings::ListedService;
 pub use local::uses_local_settings;
-pub use node_config::NodeConfig;
+pub use lost_commits::{LossRecord, mark_edit};
+pub use new_runs::{force_new_run, run_in_doubt};
+pub use node_config::{NodeConfig, configured_run_limits};
+pub use open_terms::{OpenTerm, TermWatch};
+pub use picomq::hold::lost::UNDELETE_HOLDER;
 pub use picomq::uncommitted::Uncommitted;
 #[doc(inline)]
 pub use picomq::{compat, explain, hold, parked};
 pub use probation::is_healthy;
+pub use probation::knows_state;
 pub use prune::Prune;
-pub(crate) use read::latest_number;
+pub use prune::delete_keys;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
+pub use read::{latest_number, not_exercised_by_canary};
 pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
-pub use released::check_named_lease_allowed;
+pub use repetition::Repetition;
+pub use requested::finish::{cancel_run, record_cancellations};
+pub use requested::lookup::{RequestFilter, Tables};
+pub use requested::plugin_of;
+pub use requested::queue::{Declared, RetriedRun, waiting_runs};
+pub use requested::suspension::{resume_run, suspend_runs};
 pub use requested::{RequestedRun, RunState};
-pub use run_limits::run_limits;
+pub use resumable::{RunOrigin, RunStage, UnfinishedRun, continuation};
+pub use rollback::{may_roll_back, withheld_rollback};
 pub(crate) use run_now::check_input;
+pub use run_now::submit_run;
 pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
-pub use settings::{RecordError, check_lease, check_prefix, grant_command, missing_grants};
+pub use settings::{
+    RecordError, check_lease, check_named_lease_allowed, check_prefix, grant_command,
+    missing_grants,
+};
+pub use settings::{check_declared_lease, check_scope};
+pub use stand_in::{NO_STAND_IN, has_effects, reconfigures_effects};
+pub use standalone::{STANDALONE_REASON, is_standalone_default};
+pub use state_version::{
+    key as state_version_key, read as state_version, write as put_state_version,
+};
 pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
+pub use unproven::{awaited_promotion, why_unproven};
+pub use unsettled::{Doubt, UnsettledRun, retry_advice};
+pub use upgrade::run_limits::run_limits;
+pub use versions::Versions;
 pub use waiting::{WaitKind, WaitReason};
 pub use write::{ControlError, WriteOutcome, write};
+pub use write::{WriteOptions, check_storable, write_revision};
 
 pub use crate::model::settings::DEFAULT_GRANTS;
-
-// Released names.
-#[doc(no_inline)]
-pub use self::{
-    DEFAULT_GRANTS as HARMLESS, Rollback as Back, WriteOutcome as Written,
-    builtin_record as by_itself, check_named_lease_allowed as stays_shared,
-    missing_grants as lacking, prepare_rollback as back,
-};
 
 /// Key prefix of plugin revisions and run requests.
 pub const PREFIX: &str = "aedile/plugin/";

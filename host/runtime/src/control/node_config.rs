@@ -9,7 +9,6 @@ use super::Record;
 use super::listings::Listings;
 use crate::model::heartbeat::Heartbeat;
 use crate::model::run_limits::RunLimits;
-use crate::model::status::Role;
 
 /// Larger plugin settings are left out, because MariaDB limits a heartbeat to 64 KiB.
 const MAX_REPORTED_BYTES: usize = 8 << 10;
@@ -18,7 +17,6 @@ const MAX_REPORTED_BYTES: usize = 8 << 10;
 /// operators need to know when nodes differ.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NodeConfig {
     /// Whether the node contends for the lease.
     pub contends: bool,
@@ -41,7 +39,7 @@ pub fn configured_run_limits(heartbeat: &Heartbeat, name: &str) -> RunLimits {
 }
 
 impl NodeConfig {
-    /// Reads a heartbeat. Version 0.1.0 reports only its undelete window.
+    /// Reads a heartbeat.
     pub fn reported(node: &NodeRecord) -> Self {
         Self::in_heartbeat(&Heartbeat::of(node))
     }
@@ -59,15 +57,7 @@ impl NodeConfig {
     }
 
     pub(super) fn in_heartbeat(heartbeat: &Heartbeat) -> Self {
-        Self::deserialize(&heartbeat.config).unwrap_or_else(|_| {
-            let window = heartbeat.status.undelete_window.unwrap_or_default();
-            let min_age = format!("{}ms", window.min_age_ms);
-            Self {
-                contends: heartbeat.status.role != Role::Ineligible,
-                values: [("min-age".to_owned(), Some(min_age))].into(),
-                ..Self::default()
-            }
-        })
+        Self::deserialize(&heartbeat.config).unwrap_or_default()
     }
 
     /// Encodes the configuration for a heartbeat.

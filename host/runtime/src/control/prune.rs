@@ -16,9 +16,9 @@ use super::probation::{HEALTHY_PREFIX, Marker};
 use super::read::{PRUNED_PREFIX, first_number};
 use super::requested::finish::record_cancellations;
 use super::rollback::{is_automatic_rollback, rollback_target};
-use super::run_limits::oldest_origin;
 use super::unchanged::equivalent_revisions;
 use super::unproven::UNPROVEN_PREFIX;
+use super::upgrade::run_limits::oldest_origin;
 use super::versions::Versions;
 use super::{Action, ChangeError, ControlError, PREFIX, Revision, history, latest, unreadable};
 
@@ -29,7 +29,6 @@ const BATCH: usize = 64;
 
 /// What pruning a plugin's history deletes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Prune {
     /// The plugin's name.
     pub plugin: String,
@@ -96,7 +95,6 @@ impl Prune {
     }
 
     /// Whether it deletes this key.
-    #[doc(hidden)]
     pub fn deletes(&self, key: &str) -> bool {
         self.keys.iter().any(|deleted| deleted == key)
     }

@@ -1,8 +1,7 @@
 //! Reads plugin revisions from the replicated state.
 
 use aedile_engine::Grant;
-use aedile_state::State;
-use aedile_state::internal::keys_descending;
+use aedile_state::{State, keys_descending};
 
 use super::approval::is_approved;
 use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, run_limits};
@@ -22,7 +21,6 @@ pub struct Revision {
 
 /// Why a value cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Damage {
     /// A later version of Aedile wrote it.
     #[error(
@@ -198,7 +196,7 @@ pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Dama
     };
     match Record::decode(value) {
         Ok(mut record) => {
-            super::released::migrate(name, value, &mut record);
+            super::upgrade::grant_scrub_reads(name, value, &mut record);
             Ok(Revision { number, record })
         }
         Err(damage) => Err(damaged(damage)),

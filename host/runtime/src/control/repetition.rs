@@ -2,19 +2,14 @@
 //!
 //! A node knows a module's manifest. For everyone else, each revision stores what that declares.
 
-use aedile_engine::{Declarations, Grant};
 use aedile_state::State;
 use serde::Deserialize;
 
-use super::instance::module_of;
 use super::read::numbers;
 use super::stand_in::has_effects;
 use super::versions::Versions;
-use super::{ModuleRef, Record, revision, revision_key, run_limits};
+use super::{Record, revision, revision_key, run_limits, upgrade};
 use crate::model::run_limits::RunLimits;
-
-/// The built-in jobs that are idempotent, which their revisions before Aedile 0.2.0 do not store.
-const IDEMPOTENT_JOBS: [&str; 3] = ["notify", "pagerduty", "row-ttl"];
 
 /// What a job's manifest, grants and settings say about repeating its work.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +37,7 @@ impl Repetition {
     pub fn of(state: &State, name: &str, record: &Record, limits: RunLimits) -> Self {
         Self {
             has_effects: has_effects(record),
-            is_declared: is_stored(state, name, record) || is_implied(name, record),
+            is_declared: is_stored(state, name, record) || upgrade::is_idempotent(name, record),
             is_set: limits.idempotent,
         }
     }
@@ -74,11 +69,4 @@ pub(super) fn is_stored(state: &State, name: &str, record: &Record) -> bool {
     let value = number.and_then(|number| state.kv_get(&revision_key(name, number)));
     let stored = value.and_then(|value| serde_json::from_slice::<Stored>(value).ok());
     stored.is_some_and(|stored| stored.idempotent_module)
-}
-
-fn is_implied(name: &str, record: &Record) -> bool {
-    let module = module_of(name);
-    let grants: Vec<Grant> = record.grants.iter().flat_map(|text| text.parse()).collect();
-    (record.module == ModuleRef::Embedded && IDEMPOTENT_JOBS.contains(&module))
-        || Declarations::implied_by(module, &grants).idempotent
 }

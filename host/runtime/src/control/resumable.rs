@@ -48,7 +48,6 @@ pub(crate) fn open_run_key(plugin: &str) -> String {
 
 /// What gives an unfinished run its next tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RunOrigin {
     /// The plugin's schedule.
     Schedule,
@@ -62,7 +61,6 @@ pub enum RunOrigin {
 
 /// What is known of an unfinished run, from the weakest evidence of a commit to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum RunStage {
     /// No tick has read its id, as it must before it uses a key.
     Waiting,
@@ -78,7 +76,6 @@ pub enum RunStage {
 
 /// A run that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UnfinishedRun {
     /// The id that its ticks can read.
     pub id: String,

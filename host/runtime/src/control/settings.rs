@@ -247,6 +247,14 @@ pub fn check_declared_lease(plugin: &str, declared: &Declarations) -> Result<(),
     Ok(())
 }
 
+/// Checks that a plugin may use a named lease if its manifest does not say.
+///
+/// # Errors
+/// The plugin must use the shared lease.
+pub fn check_named_lease_allowed(plugin: &str) -> Result<(), String> {
+    check_declared_lease(plugin, &Declarations::implied_by(plugin, &[]))
+}
+
 /// Checks that a key prefix may be granted to a plugin.
 ///
 /// # Errors

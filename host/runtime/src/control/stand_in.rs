@@ -2,7 +2,6 @@
 //! automatic rollback, or on a node that has not loaded the live one.
 
 use aedile_engine::Grant;
-use aedile_engine::internal as engine;
 use serde_json::{Map, Value};
 
 use super::Record;
@@ -50,8 +49,8 @@ impl<'a> Behaviour<'a> {
     /// A grant from a later release is assumed to have effects.
     pub(crate) fn has_effects(self) -> bool {
         let mut granted = self.granted.iter().map(|text| text.parse().ok());
-        self.requested.iter().any(engine::has_effects)
-            || granted.any(|grant| grant.as_ref().is_none_or(engine::has_effects))
+        self.requested.iter().any(aedile_engine::has_effects)
+            || granted.any(|grant| grant.as_ref().is_none_or(aedile_engine::has_effects))
     }
 }
 

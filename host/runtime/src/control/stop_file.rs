@@ -80,7 +80,7 @@ impl StopList {
                     stops.problem = Some(format!(
                         "the stop file contains `{}`, which is not a valid plugin name; write \
                          one name per line, or * for all",
-                        aedile_engine::internal::sanitize_to(name, 64)
+                        aedile_engine::sanitize_to(name, 64)
                     ));
                 }
             }

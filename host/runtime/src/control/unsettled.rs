@@ -21,7 +21,6 @@ const KEPT: usize = 100;
 /// Why a run is unsettled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Doubt {
     /// It has failed, but may have committed.
     MayHaveCommitted,
@@ -33,7 +32,6 @@ pub enum Doubt {
 
 /// A run that may or may not be applied. Times are Unix milliseconds by the database clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct UnsettledRun {
     /// The plugin's name.
     pub plugin: String,

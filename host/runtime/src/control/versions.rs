@@ -27,7 +27,6 @@ pub(crate) struct Listed<'a> {
 
 /// A plugin's live version and its candidate.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Versions {
     /// The version that ticks. Its number is 0 for a built-in plugin without a revision of its own.
     pub live: Option<Revision>,

@@ -13,7 +13,6 @@ use crate::model::wait::{Wait, WaitCause};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum WaitKind {
     /// A node that holds the plugin's lease.
     Leader,
@@ -50,7 +49,6 @@ pub enum WaitKind {
 /// What a run waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct WaitReason {
     /// Its kind.
     #[cfg_attr(feature = "openapi", schema(inline))]

@@ -1,8 +1,7 @@
 //! Writes a plugin's next revision.
 
 use aedile_engine::Grant;
-use aedile_log::internal::pinned;
-use aedile_log::{Answer, Log, LogError};
+use aedile_log::{Answer, Log, LogError, pinned};
 use aedile_state::{Command, State, Value};
 
 use super::approval::requested_grants;
@@ -12,11 +11,10 @@ use super::local::Source;
 use super::lost_commits::current_wait;
 use super::read::{first_number, read};
 use super::record::Annex;
-use super::repetition;
-use super::run_limits::{inherited, run_limits};
+use super::upgrade::run_limits::{inherited, run_limits};
 use super::{
     Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name,
-    latest, latest_number, revision, revision_key, uses_local_settings,
+    latest, latest_number, repetition, revision, revision_key, uses_local_settings,
 };
 use crate::model::not_exercised::NotExercised;
 use crate::model::run_limits::RunLimits;
@@ -43,7 +41,6 @@ pub enum WriteOutcome {
 
 /// Why a revision was not written.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ControlError {
     /// The log write failed.
     #[error(transparent)]
@@ -102,7 +99,6 @@ pub async fn write(
 
 /// What a writer knows beyond the record.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct WriteOptions<'a> {
     /// The grants that the module requests. By default, an earlier revision supplies them.
     pub requests: Option<&'a [Grant]>,

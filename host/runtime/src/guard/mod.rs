@@ -21,16 +21,20 @@ use aedile_state::ObjectId;
 use foldhash::fast::RandomState;
 
 pub use clock::{accept_clock, check_clock};
+pub use keys::{MAX_KEY_BYTES, PLUGINS as PLUGIN_KEYS};
+pub use picomq::composites::{RecordedParts, recorded_parts};
 pub(crate) use picomq::judge::{CleanVerdict, judge_clean};
 pub use picomq::judge::{Conflict, PartVerdict, Verdict, WITHOUT_GUARD, judge, judge_part};
 pub use picomq::links::{LinkIndex, LinkState};
 pub use picomq::orphan::{NotOrphan, known};
 #[doc(inline)]
 pub use picomq::usage;
+pub use picomq::window::undelete_time_left;
 pub use store::{
     ConfirmStore, StoreConfirmation, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
+pub use store::{verify_history, verify_objects, verify_objects_with_reader};
 
 pub(crate) use guards::{Guards, Item, item};
 pub(crate) use keys::KeyRule;
@@ -55,7 +59,3 @@ type IdSet = HashSet<ObjectId, RandomState>;
 pub(crate) const CHUNK: usize = 1000;
 /// Maximum concurrent reads from the store.
 pub(crate) const READ_CONCURRENCY: usize = 32;
-
-// Released names.
-#[doc(no_inline)]
-pub use self::{LinkState as Look, NotOrphan as Known};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aedile_engine::Reply;
 use aedile_engine::wit::Archive;
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 
 use crate::backend::Backend;
 use crate::host::PluginHost;

@@ -28,7 +28,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_engine::internal::WaitedTime;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
@@ -37,7 +36,7 @@ use aedile_engine::wit::{
     StreamCursor, StreamDescription, StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim,
     Upload, UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Grant, Host, Reply, SqlReply, SqlRequest};
+use aedile_engine::{Call, Fatal, Grant, Host, Reply, SqlReply, SqlRequest, WaitedTime};
 use aedile_log::View;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
@@ -243,7 +242,6 @@ fn to_answer(item: Item) -> Answer {
 }
 
 #[async_trait]
-#[deny(clippy::missing_trait_methods)]
 impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     fn log(&mut self, level: Level, line: &str) {
         let plugin = &*self.plugin;

@@ -17,7 +17,6 @@ const STALE_AFTER_MS: i64 = 15_000;
 /// A line that a plugin logged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct LogLine {
     /// Unix milliseconds by the node's clock.
     pub at: i64,
@@ -31,7 +30,6 @@ pub struct LogLine {
 /// A place in the lines that one plugin has logged in one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct LogPosition {
     /// When the numbering began, in Unix milliseconds. With the node, this identifies it.
     pub since: i64,
@@ -41,7 +39,6 @@ pub struct LogPosition {
 
 /// Consecutive log lines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LogExcerpt {
     /// The lines, oldest first.
     pub lines: Vec<LogLine>,
@@ -63,7 +60,6 @@ impl LogExcerpt {
 /// The progress of a run that has not ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Running {
     /// Plugin name.
     pub plugin: String,
@@ -71,9 +67,9 @@ pub struct Running {
     pub version: String,
     /// The node that runs it.
     pub node: String,
-    /// Why it runs: `schedule`, `request` or `pass`. Null if an older version reports it.
+    /// Why it runs: `schedule`, `request` or `pass`.
     pub trigger: Option<String>,
-    /// The id that its ticks can read. Null if an older version reports it.
+    /// The id that its ticks can read.
     pub run_id: Option<String>,
     /// Start of the first tick, in Unix milliseconds by the node's clock.
     pub started: i64,
@@ -91,7 +87,6 @@ pub struct Running {
 
 /// One plugin's activity on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Activity {
     /// The run in progress, once it has lasted a second.
     pub running: Option<Running>,

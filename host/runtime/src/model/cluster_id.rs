@@ -2,8 +2,7 @@
 
 use aedile_clock::SharedClock;
 use aedile_log::View;
-use aedile_state::internal::STANDALONE_KEY;
-use aedile_state::{Command, State};
+use aedile_state::{Command, STANDALONE_KEY, State};
 
 use crate::model::entropy::nonce;
 

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 /// A failure that prevents the runtime from starting or continuing. Failures of a single
 /// plugin are reported in that plugin's status instead.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RuntimeError {
     /// An option is invalid.
     #[error("option `{option}`: {reason}")]

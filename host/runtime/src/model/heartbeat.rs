@@ -10,7 +10,6 @@ use serde_json::Value;
 use crate::model::activity::Activity;
 use crate::model::refusal::Refusal;
 use crate::model::status::{PluginStatus, Role, Status};
-use crate::model::timetable::RELEASED_ZONE_RULES;
 use crate::model::wait::Wait;
 use crate::model::{elapsed, readable_fields};
 
@@ -35,22 +34,22 @@ pub struct Heartbeat {
     /// Why it cannot keep the log within its limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub truncation_problem: Option<String>,
-    /// Why canaries fail or wait, by plugin. Releases up to 0.1.2 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) canary_errors: Option<BTreeMap<String, String>>,
+    /// Why canaries fail or wait, by plugin.
+    #[serde(default)]
+    pub(crate) canary_errors: BTreeMap<String, String>,
     /// What due runs wait for, by plugin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) waits: BTreeMap<String, Wait>,
     /// Whether it holds back jobs with effects, because its database may be a copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_have_copy: bool,
-    /// The version of its time zone rules. Releases up to 0.1.3 omit it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) zone_rules: Option<String>,
-    /// Whether it keeps the table `aedile_health` current. Releases up to 0.1.3 do not.
+    /// The version of its time zone rules.
+    #[serde(default)]
+    pub zone_rules: String,
+    /// Whether it keeps the table `aedile_health` current.
     #[serde(default)]
     pub(crate) stores_health: bool,
-    /// Whether its cluster runs without PicoMQ. Releases up to 0.1.3 omit it.
+    /// Whether its cluster runs without PicoMQ.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standalone: bool,
     /// Why its standalone database and its store may not run jobs.
@@ -133,20 +132,8 @@ impl Heartbeat {
     }
 
     /// The error of a plugin's canary, as opposed to that of its live version.
-    pub fn canary_error<'a>(&'a self, plugin: &'a PluginStatus) -> Option<&'a str> {
-        match &self.canary_errors {
-            Some(errors) => errors.get(&plugin.name).map(String::as_str),
-            // Those releases mark it only by its first word.
-            None => plugin
-                .error
-                .as_deref()
-                .filter(|error| error.starts_with("canary ")),
-        }
-    }
-
-    /// The version of the node's time zone rules.
-    pub fn zone_rules(&self) -> &str {
-        self.zone_rules.as_deref().unwrap_or(RELEASED_ZONE_RULES)
+    pub fn canary_error(&self, plugin: &str) -> Option<&str> {
+        self.canary_errors.get(plugin).map(String::as_str)
     }
 
     /// The status of a plugin, if the node knows it.

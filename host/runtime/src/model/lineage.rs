@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_state::internal::{Mode, RestoreActivation};
-use aedile_state::{ObjectId, State};
+use aedile_state::{Mode, ObjectId, RestoreActivation, State};
 use serde::{Deserialize, Serialize};
 
 /// Why a restored database does not act on the store yet.

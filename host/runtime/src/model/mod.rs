@@ -16,7 +16,6 @@ pub(crate) mod plan;
 pub(crate) mod ranges;
 pub(crate) mod reclaimed;
 pub(crate) mod refusal;
-pub(crate) mod release;
 pub(crate) mod report;
 pub(crate) mod run_detail;
 pub(crate) mod run_id;

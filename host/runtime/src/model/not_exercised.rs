@@ -15,7 +15,6 @@ pub const PREPARED_WRITES: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum DataSource {
     /// The records of a stream.
     Records,
@@ -59,7 +58,6 @@ pub fn shown_result(summary: &str, unseen: &[DataSource]) -> String {
 /// Code of a plugin that a dry run could not run on real data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct NotExercised {
     /// The data that the code handles.
     #[cfg_attr(feature = "openapi", schema(inline))]

@@ -4,7 +4,6 @@ use std::fmt;
 
 /// How a tick or a run ended. The history, heartbeats and metrics have it as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RunOutcome {
     /// The tick succeeded, and no work remains.
     Done,

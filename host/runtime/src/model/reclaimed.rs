@@ -17,7 +17,6 @@ const PREFIX: &str = "aedile/reclaimed/";
 /// What was removed from the store, and how much space that freed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Reclaimed {
     /// Bytes freed. A lower bound if any object's size is unknown.
     pub bytes: u64,
@@ -116,7 +115,6 @@ impl Sum for Reclaimed {
 /// What all Aedile nodes have reclaimed so far, and what the destroyed queue still holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct ReclaimedTotals {
     /// The sum over all plugins. A delete and the purge of its version count as one object.
     #[serde(flatten)]
@@ -158,7 +156,6 @@ impl ReclaimedTotals {
 /// The report of a pass or a plan, with the storage that it reclaims. In JSON, `reclaimed` is
 /// one more field of the report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct WithReclaimed<T> {
     /// The report.
     #[serde(flatten)]

@@ -25,7 +25,6 @@ fn is_zero(count: &u64) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Detail))]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RunDetail {
     /// The id that its ticks can read. All entries of one run share it.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -15,7 +15,6 @@ const DEADLINE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::fr
 /// The limits of a job's runs. Without any, a scheduled run is retried until it succeeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct RunLimits {
     /// The consecutive failures after which a run has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,7 +32,6 @@ pub struct RunLimits {
 /// A run limit that is malformed, out of range or meaningless for its schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{setting}`: {reason}")]
-#[non_exhaustive]
 pub struct RunLimitError {
     /// `attempts` or `deadline`.
     pub setting: &'static str,
@@ -139,7 +137,8 @@ impl RunLimits {
     }
 
     /// The limits that have a meaning for `schedule`.
-    pub(crate) fn applicable_to(self, schedule: &ScheduleSettings) -> Self {
+    #[must_use]
+    pub fn applicable_to(self, schedule: &ScheduleSettings) -> Self {
         Self {
             deadline_ms: self.deadline_ms.filter(|_| schedule.cron.is_some()),
             ..self
@@ -165,9 +164,4 @@ impl fmt::Display for RunLimits {
             parts => f.write_str(&parts.join(", ")),
         }
     }
-}
-
-/// Those of `limits` that have a meaning for `schedule`.
-pub fn applicable_run_limits(limits: RunLimits, schedule: &ScheduleSettings) -> RunLimits {
-    limits.applicable_to(schedule)
 }

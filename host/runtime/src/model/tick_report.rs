@@ -8,7 +8,6 @@ use super::not_exercised::DataSource;
 /// The summary and the log of a plugin's first tick in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct TickReport {
     /// The plugin's name.
     pub plugin: String,

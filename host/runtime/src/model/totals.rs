@@ -8,7 +8,6 @@ use super::trigger::Items;
 /// The work of a run's ticks, in all of its attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Totals {
     /// The items that the plugin reported as done.
     pub done: u64,

@@ -105,8 +105,7 @@ impl Unreferenced {
 
 #[cfg(test)]
 mod tests {
-    use aedile_state::internal::Repair;
-    use aedile_state::{NodeId, Stream, StreamState};
+    use aedile_state::{NodeId, Repair, Stream, StreamState};
 
     use super::IndexEvidence::{DeletedStream, Nothing, Pending};
     use super::*;

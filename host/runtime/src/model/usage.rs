@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Category {
     /// Objects in the catalog.
     Live,
@@ -39,7 +38,6 @@ pub enum Category {
 /// A breakdown of the bytes in a store.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Usage {
     /// When the scan began, in Unix milliseconds by the database clock.
     pub measured_at: i64,
@@ -75,7 +73,6 @@ pub struct Usage {
 /// The size and age of the archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct BackupUsage {
     /// The stored bytes.
     pub bytes: u64,
@@ -86,7 +83,6 @@ pub struct BackupUsage {
 /// The size of one category, and how to reclaim it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct CategoryUsage {
     /// The stored bytes; unset if unknown.
     #[cfg_attr(feature = "openapi", schema(required))]
@@ -112,7 +108,6 @@ pub struct CategoryUsage {
 /// The contents of live objects and of their parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct LiveUsage {
     /// Data below its stream's start offset.
     pub trimmed: RangeUsage,
@@ -127,7 +122,6 @@ pub struct LiveUsage {
 /// The size of some ranges within objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct RangeUsage {
     /// The stored bytes.
     pub bytes: u64,
@@ -138,7 +132,6 @@ pub struct RangeUsage {
 /// The stored data of one stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct StreamUsage {
     /// The stream id.
     pub id: u64,

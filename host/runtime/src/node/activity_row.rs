@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::internal::ActivityLink;
-use aedile_log::{LogError, LogErrorKind, NodeRecord};
+use aedile_log::{ActivityLink, LogError, LogErrorKind, NodeRecord};
 
 use super::context::NodeContext;
 use super::heartbeat::WRITE_TIMEOUT;

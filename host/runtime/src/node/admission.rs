@@ -3,9 +3,8 @@
 use std::sync::{Mutex, OnceLock};
 
 use aedile_clock::watch;
-use aedile_log::Log;
-use aedile_log::internal::reloads;
-use aedile_state::internal::Mode;
+use aedile_log::{Log, reloads};
+use aedile_state::Mode;
 
 use crate::admission::address::StoreKnowledge;
 use crate::admission::judge::AdmissionVerdict;

@@ -4,9 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::LogError;
-use aedile_log::internal::{for_term, reloads};
-use aedile_state::internal::Mode;
+use aedile_log::{LogError, for_term, reloads};
+use aedile_state::Mode;
 
 use super::context::NodeContext;
 use super::{lost_commits, presence};

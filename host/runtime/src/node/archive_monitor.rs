@@ -6,9 +6,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_log::internal::{is_void, pinned};
-use aedile_log::{Log, LogError, NodeRecord};
-use aedile_state::internal::Mode;
+use aedile_log::{Log, LogError, NodeRecord, is_void, pinned};
+use aedile_state::Mode;
 
 use super::archive_health::{self, Writer};
 use super::context::NodeContext;

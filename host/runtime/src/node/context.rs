@@ -168,7 +168,7 @@ impl NodeContext {
         hard: CancellationToken,
     ) -> Arc<TermTasks<Live>> {
         let backend = Live {
-            log: aedile_log::internal::for_term(&self.deps.log),
+            log: aedile_log::for_term(&self.deps.log),
             store: self.deps.store.clone(),
             authority,
             clock: self.deps.clock.clone(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 use aedile_log::NodeRecord;
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 use tokio_util::sync::CancellationToken;
 
 use crate::control;
@@ -293,10 +293,10 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         config: deps.services.node_config(&deps.options).report(),
         activity: context.plugins.stats.activities.report(),
         permissions: permissions.collect(),
-        canary_errors: Some(context.plugins.stats.canary_errors()),
+        canary_errors: context.plugins.stats.canary_errors(),
         waits: context.plugins.stats.waits(),
         may_have_copy: context.admission.may_have_copy(&deps.log),
-        zone_rules: Some(zone_rules().to_owned()),
+        zone_rules: zone_rules().to_owned(),
         standalone: Mode::of(&deps.log.view().state).is_reported_as_standalone(),
         refusal: context.admission.refusal(&deps.log),
         presence: context.admission.report(),
@@ -345,7 +345,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
         role: status.role,
         ineligible_reason: (status.role == Role::Ineligible).then(|| status.detail.clone()),
         epoch: status.epoch,
-        reloads: aedile_log::internal::reloads(&context.deps.log),
+        reloads: aedile_log::reloads(&context.deps.log),
         named_leases: named.collect(),
         plugins: plugins.collect(),
         revisions: (context.deps.log.view().state.kv_scan(control::PREFIX, None)).count(),

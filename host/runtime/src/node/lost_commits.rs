@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use aedile_log::internal::{Loss, mark_settled, pinned, unsettled_loss};
-use aedile_log::{Log, LogError};
+use aedile_log::{Log, LogError, Loss, mark_settled, pinned, unsettled_loss};
 use aedile_state::{Command, Entry, State, codec};
 
 use super::context::NodeContext;

@@ -7,9 +7,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_lease::Leadership;
-use aedile_log::internal::{append_witness, for_term};
-use aedile_log::{Log, LogError, RunRecord};
-use aedile_state::internal::Mode;
+use aedile_log::{Log, LogError, RunRecord, append_witness, for_term};
+use aedile_state::Mode;
 
 use super::context::NodeContext;
 use crate::control;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aedile_lease::{Bundle, LeaseError, LeaseOptions};
+use aedile_lease::{LeaseError, LeaseGroup, LeaseOptions};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ pub(crate) struct NamedLeases {
     context: Arc<NodeContext>,
     options: LeaseOptions,
     /// Started with the first named lease, to save its thread and connection otherwise.
-    bundle: Option<Bundle>,
+    bundle: Option<LeaseGroup>,
     tasks: BTreeMap<String, Task>,
     /// The last error, kept so that it is logged only once.
     last_error: Option<String>,
@@ -83,7 +83,7 @@ impl NamedLeases {
     fn begin(&mut self, lease: &str) -> Result<(), LeaseError> {
         let bundle = match self.bundle.take() {
             Some(bundle) => bundle,
-            None => Bundle::start(self.options.clone(), self.context.deps.clock.clone())?,
+            None => LeaseGroup::start(self.options.clone(), self.context.deps.clock.clone())?,
         };
         let keeper = self.bundle.insert(bundle).keeper(lease)?;
         self.context.leases.add_named(lease, &keeper);

@@ -119,7 +119,7 @@ impl Observer {
 
     /// This node's settings for a built-in plugin. `None` if the plugin is not built in or
     /// runs a deployed revision.
-    pub fn by_itself(&self, name: &str) -> Option<Record> {
+    pub fn builtin_defaults(&self, name: &str) -> Option<Record> {
         let set = self.context.plugins.set.borrow().clone();
         let ours = self.context.deps.options.builtin_names().contains(name);
         let loaded = set

@@ -27,7 +27,6 @@ use crate::tasks::handover::RECORDING_LIMIT;
 
 /// The result of a single pass, with what the released [`Outcome`] has no field for.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PassReport {
     /// How it ended.
     pub outcome: WithReclaimed<Outcome>,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use aedile_log::internal::addresses_of_log;
 use aedile_storage::StorageError;
 
 use super::context::NodeContext;
@@ -52,7 +51,7 @@ pub(super) async fn write(
         phase,
         report: PresenceReport::after(&id, own.iter().chain(earlier.iter().copied())),
         at,
-        database: addresses_of_log(&deps.log),
+        database: deps.log.addresses(),
         leases,
         started: context.started.0,
         admitted: admitted.unwrap_or(at),
@@ -119,5 +118,5 @@ async fn own_file(context: &NodeContext, peers: &[Peer]) -> Option<Presence> {
     }
     let presence = Presence::read(&deps.store, &id).await.ok()??;
     let is_of_peer = peers.iter().any(|peer| peer.started == presence.started);
-    (is_of_peer || presence.is_at(&addresses_of_log(&deps.log))).then_some(presence)
+    (is_of_peer || presence.is_at(&deps.log.addresses())).then_some(presence)
 }

@@ -7,7 +7,7 @@
 
 use aedile_clock::BootInstant;
 use aedile_log::LogError;
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 
 use crate::admission::occupancy::Peer;
 use crate::model::heartbeat::Heartbeat;

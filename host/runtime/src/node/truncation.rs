@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use aedile_log::internal::{ArchiveRequest, SnapshotControl, SnapshotRole, snapshot_control};
-use aedile_state::internal::Mode;
+use aedile_log::{ArchiveRequest, SnapshotControl, SnapshotRole};
+use aedile_state::Mode;
 use tokio_util::sync::CancellationToken;
 
 use super::archive_health::Writer;
@@ -34,7 +34,7 @@ const LAST_STEPS_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Unarchived(Mutex<Option<(ArchiveRequest, String)>>);
 
 fn control(context: &NodeContext) -> &SnapshotControl {
-    snapshot_control(&context.deps.log)
+    context.deps.log.snapshots()
 }
 
 /// Why this node cannot keep the log within its limits.

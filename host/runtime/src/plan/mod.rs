@@ -3,12 +3,10 @@
 pub(crate) mod preflight;
 pub(crate) mod run;
 
-pub use preflight::{Candidate, PreflightError, preflight};
-pub use run::{PlanParts, plan, plan_from, plan_with};
-
-// Released names.
-#[doc(no_inline)]
-pub use self::{PreflightError as TrialError, preflight::preflight as try_out};
+pub use preflight::{
+    Candidate, Preflight, PreflightCause, PreflightError, PreflightParts, preflight_with,
+};
+pub use run::{PlanParts, PlannedPass, plan_pass};
 
 pub use crate::model::plan::{
     Plan, PlanTotals, PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry, PlannedOrphan,

@@ -8,7 +8,7 @@ use aedile_log::{Reader, View};
 use aedile_storage::Store;
 use futures_util::future::BoxFuture;
 
-use super::run::{DryRun, PlanParts, close};
+use super::run::DryRun;
 use super::{NotExercised, Plan, TickReport};
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
@@ -30,7 +30,6 @@ pub struct Candidate {
 
 /// Why a candidate failed its preflight check.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PreflightError {
     /// The module does not load, or rejects its configuration.
     #[error("{0}")]
@@ -45,7 +44,6 @@ pub enum PreflightError {
 
 /// The result of a preflight check that has passed.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Preflight {
     /// What the tick would do.
     pub plan: Plan,
@@ -61,7 +59,6 @@ pub struct Preflight {
 
 /// What a preflight is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PreflightCause {
     /// A change to one plugin. The nodes may list a database or an origin that the services do not,
     /// so its answers are invented.
@@ -71,9 +68,8 @@ pub enum PreflightCause {
     JobsFile,
 }
 
-/// [`PlanParts`] for a caller that has read the log, and may have further preflights.
+/// [`PlanParts`](super::PlanParts) for a caller that has read the log, and may have further preflights.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PreflightParts {
     clock: SharedClock,
     engine: Arc<Engine>,
@@ -101,37 +97,11 @@ impl PreflightParts {
     }
 }
 
-/// Loads a module as a node would, validates its configuration, and makes a dry run of one
-/// tick on the current state. Returns what the tick would do.
+/// Loads a module as a node would, validates its configuration, and makes a dry run of one tick
+/// on the current state, with real reads from `services`. `name` is that of an instance.
 ///
 /// # Errors
 /// The module is refused, its tick fails, or the database or the store cannot be read.
-pub async fn preflight(
-    candidate: Candidate,
-    options: &RuntimeOptions,
-    parts: PlanParts,
-) -> Result<Plan, PreflightError> {
-    let reader = Arc::new(parts.reader);
-    let tried = async {
-        let parts = PreflightParts {
-            clock: parts.clock,
-            engine: parts.engine,
-            view: reader.view().await.map_err(RuntimeError::Log)?,
-            reader: reader.clone(),
-            store: parts.store,
-        };
-        let (services, cause) = (Services::default(), PreflightCause::Command);
-        preflight_with(candidate, None, options, parts, services, cause).await
-    };
-    let tried = tried.await;
-    close(reader).await;
-    Ok(tried?.plan)
-}
-
-/// [`preflight`] under an instance's `name`, with real reads from `services`.
-///
-/// # Errors
-/// As [`preflight`].
 // Boxed, so that a calling crate does not compile the plugin host again.
 #[inline(never)]
 pub fn preflight_with<'a>(

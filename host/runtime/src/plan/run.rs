@@ -41,50 +41,8 @@ pub struct PlanParts {
     pub store: Store,
 }
 
-/// Compute what a pass would do now. Reads only.
-///
-/// # Errors
-/// The database or the store cannot be read, or a built-in plugin does not load.
-pub async fn plan(options: RuntimeOptions, parts: PlanParts) -> Result<Plan, RuntimeError> {
-    plan_with(options, parts, &Services::default()).await
-}
-
-/// [`plan`] for a node that has these services. It only reads from them, and prepares SQL writes.
-///
-/// # Errors
-/// As [`plan`].
-pub async fn plan_with(
-    options: RuntimeOptions,
-    parts: PlanParts,
-    services: &Services,
-) -> Result<Plan, RuntimeError> {
-    options.validate()?;
-    match parts.reader.view().await {
-        Ok(view) => Ok(plan_from(view, options, parts, services).await?.report),
-        Err(error) => {
-            parts.reader.close().await;
-            Err(RuntimeError::Log(error))
-        }
-    }
-}
-
-/// [`plan_with`] for a caller that has just read `view`, which saves replaying the log.
-/// Also reports the storage that the pass would reclaim.
-///
-/// # Errors
-/// As [`plan`].
-pub async fn plan_from(
-    view: View,
-    options: RuntimeOptions,
-    parts: PlanParts,
-    services: &Services,
-) -> Result<WithReclaimed<Plan>, RuntimeError> {
-    Ok(plan_pass(view, options, parts, services).await?.plan)
-}
-
 /// A plan, with the reports of the plugins whose work it cannot describe.
 #[derive(Debug, serde::Serialize)]
-#[non_exhaustive]
 pub struct PlannedPass {
     /// What the host has seen.
     #[serde(flatten)]
@@ -93,10 +51,10 @@ pub struct PlannedPass {
     pub reports: Vec<TickReport>,
 }
 
-/// [`plan_from`] with those reports.
+/// Computes what a pass would do on `view`. It only reads from the services, and prepares SQL writes.
 ///
 /// # Errors
-/// As [`plan`].
+/// The database or the store cannot be read, or a built-in plugin does not load.
 pub async fn plan_pass(
     view: View,
     options: RuntimeOptions,

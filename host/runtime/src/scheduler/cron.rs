@@ -14,6 +14,7 @@ use crate::backend::Backend;
 use crate::control::Record;
 use crate::control::cron_history::{is_in_force, records, since_set};
 use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
+use crate::control::upgrade::former_offset;
 use crate::guard::Guards;
 use crate::model::elapsed;
 use crate::model::report::Problem;
@@ -73,10 +74,7 @@ fn under_current_rules(state: &State, name: &str, cron: &Cron, noted: UnixMillis
         .and_then(|value| parse_time(value.strip_prefix(format!("{} ", noted.0).as_bytes())?));
     let offset = stored.and_then(|seconds| seconds.try_into().ok());
     let offset = offset.filter(|seconds| (-86_400..86_400).contains(seconds));
-    cron.carried_over(
-        noted,
-        offset.unwrap_or_else(|| cron.released_offset_at(noted)),
-    )
+    cron.carried_over(noted, offset.unwrap_or_else(|| former_offset(cron, noted)))
 }
 
 fn recorded_schedule<'a>(state: &'a State, name: &str) -> Option<&'a [u8]> {
@@ -278,7 +276,7 @@ pub(super) async fn suspend_inactive<B: Backend>(
 pub(super) fn note(name: &str, cron: &Cron, done: UnixMillis) -> Vec<Command> {
     let mut commands = vec![last_run::put(DONE_PREFIX, name, done.0.to_string())];
     let offset = cron.offset_at(done);
-    if offset != 0 || cron.released_offset_at(done) != 0 {
+    if offset != 0 || former_offset(cron, done) != 0 {
         commands.push(last_run::put(
             OFFSET_PREFIX,
             name,

@@ -50,3 +50,9 @@ pub(crate) use plugin_stats::PluginStats;
 pub(crate) use runner::Leader;
 pub(crate) use term::{TermContext, run_term};
 pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};
+
+pub use backups::BACKUP_GRANT;
+pub use policy::{
+    CanaryStatus, Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Ticked, Trigger,
+};
+pub use status::{Settlement, TickStatus, Work};

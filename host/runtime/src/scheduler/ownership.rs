@@ -22,13 +22,10 @@ use super::requests::QueueOwner;
 use crate::backend::{Backend as _, BackendError};
 use crate::control::SHARED_LEASE;
 use crate::model::error::chain;
-use crate::model::release::predates;
 use crate::model::status::lease_statuses;
 
 /// Key prefix of the claims, which `PLUGIN/LEASE` follows.
 const PREFIX: &str = "aedile/plugin-lease/";
-/// The first release whose nodes honour claims.
-const FIRST_RELEASE: [u64; 3] = [0, 1, 4];
 
 /// The range of delays between two looks at the other leases.
 const FIRST_DELAY: Duration = Duration::from_millis(50);
@@ -179,22 +176,10 @@ async fn advance(owner: &QueueOwner, plugin: &str) -> Result<bool, BackendError>
     }
 }
 
-/// The leases whose holder would release a claim. PicoMQ and earlier releases never do.
+/// The leases whose holder would release a claim. PicoMQ never does.
 async fn active_leases(log: &Log) -> Result<BTreeSet<String>, LogError> {
     let mut leases = lease_statuses(log).await?;
-    let mut older = log.records().nodes().await?;
-    older.retain(|node| predates(node, FIRST_RELEASE));
-    let is_older = |holder: &str| {
-        let name = holder.rsplit_once('-').map(|(node, _random)| node);
-        older.iter().any(|node| name == Some(&node.node))
-    };
-    leases.retain(|lease| {
-        !lease.native
-            && lease
-                .holder
-                .as_deref()
-                .is_some_and(|holder| !is_older(holder))
-    });
+    leases.retain(|lease| !lease.native && lease.holder.is_some());
     Ok(leases.into_iter().map(|lease| lease.name).collect())
 }
 

@@ -72,7 +72,6 @@ pub enum Queue {
 
 /// The versions of a plugin that are loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum LoadedVersions {
     /// A live version.
     Live,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, watch};
-use aedile_state::internal::KeyWatch;
+use aedile_state::KeyWatch;
 
 use super::requests::QueueOwner;
 use crate::control::requested::finish::{self, KeyWriter as _};

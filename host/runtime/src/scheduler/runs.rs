@@ -8,8 +8,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
-use aedile_log::internal::{Condition, RowKind, RunHistory, delete_runs, record_runs};
-use aedile_log::{Log, LogError, RunRecord};
+use aedile_log::{
+    Condition, Log, LogError, RowKind, RunHistory, RunRecord, delete_runs, record_runs,
+};
 
 use super::{Leader, TickResult};
 use crate::control::RequestedRun;

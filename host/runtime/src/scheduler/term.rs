@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
 use aedile_engine::Control;
-use aedile_log::internal::{is_void, until_void};
+use aedile_log::{is_void, until_void};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

@@ -6,8 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_engine::internal::can_act_on_age;
-use aedile_engine::{Control, Host, TRACES, TickEnd, TickInput, Usage};
+use aedile_engine::{Control, Host, TRACES, TickEnd, TickInput, Usage, can_act_on_age};
 use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};

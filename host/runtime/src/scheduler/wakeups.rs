@@ -6,8 +6,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
 use aedile_clock::{BootInstant, watch};
-use aedile_state::State;
-use aedile_state::internal::KeyWatch;
+use aedile_state::{KeyWatch, State};
 use tokio::sync::Notify;
 
 use crate::backend::{ClockJump, Live};

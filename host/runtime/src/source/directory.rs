@@ -15,8 +15,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, Workers};
-use aedile_engine::Engine;
-use aedile_engine::internal::{check_deployable, shorten};
+use aedile_engine::{Engine, check_deployable, shorten};
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -18,7 +18,6 @@ pub(super) fn backoff(before: u32) -> Duration {
 
 /// The step of a load that failed.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum LoadFault<'a> {
     /// Reading a plugin's files.
     Read(&'a io::Error),
@@ -30,7 +29,6 @@ pub enum LoadFault<'a> {
 
 /// How long a failure lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Persistence {
     /// It depends on the node's condition. The load is retried.
     Temporary,

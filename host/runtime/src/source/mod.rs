@@ -10,11 +10,13 @@ mod shared;
 mod watch;
 
 pub(crate) use deployed::{RevisionLoader, Viability};
+pub use failure::{LoadFault, Persistence};
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{
-    SettingsError, parse_settings, parse_settings_with_run_limits, settings_warnings,
+    SETTINGS_KEYS, SettingsError, check_keys, parse_settings, parse_settings_with_run_limits,
+    settings_of, settings_warnings, warnings_of,
 };
-pub use settings_file::SettingsFile;
+pub use settings_file::{SettingsFile, read_with_defaults};
 pub(crate) use watch::{DeploySource, PluginSet, Sources, load_timeout};
 
 pub use crate::model::report::Problem;

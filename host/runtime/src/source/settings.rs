@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_engine::{Limits, value};
-use aedile_storage::internal::typo_distance;
+use aedile_storage::typo_distance;
 use toml::{Table, Value};
 
 use super::{PluginSettings, ScheduleSettings};
@@ -14,7 +14,6 @@ use crate::model::timetable::{check_cron, cron_warning};
 
 /// An error in a settings file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SettingsError {
     /// The file is not valid TOML.
     #[error("not valid TOML: {0}")]

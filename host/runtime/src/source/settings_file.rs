@@ -11,7 +11,6 @@ const MAX_BYTES: u64 = 1 << 20;
 
 /// The location of a module's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SettingsFile {
     /// The file to read.
     pub path: PathBuf,

@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use aedile_engine::internal::check_deployable;
-use aedile_engine::{Engine, Grants, Manifest, Plugin};
+use aedile_engine::{Engine, Grants, Manifest, Plugin, check_deployable};
 use aedile_storage::{ModuleDigest, ModuleError, Store};
 use aedile_supply::Trust;
 use tokio::sync::{OnceCell, Semaphore};

@@ -6,10 +6,8 @@ use std::time::Duration;
 use aedile_clock::BootInstant;
 use aedile_engine::wit::Archive;
 use aedile_log::View;
-use aedile_state::State;
-use aedile_state::internal::Mode;
-use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX};
-use aedile_storage::{StorageError, Store};
+use aedile_state::{Mode, State};
+use aedile_storage::{ARCHIVE_PREFIX, FileKey, StorageError, Store};
 use tokio::sync::Semaphore;
 
 use crate::admission::id::READ_ONLY_KEY;
@@ -465,7 +463,7 @@ async fn delete_chains(
     for _ in 0..PRUNE_FILES {
         // The snapshot goes last, so that what remains is still a chain.
         if let Some(file) = chains[0].files.last() {
-            let key = storage::archive_key(&file.source.key[ARCHIVE_PREFIX.len()..])?;
+            let key = FileKey::archive(&file.source.key[ARCHIVE_PREFIX.len()..])?;
             backend.store().delete_file(&key, &gate).await?;
             chains[0].files.pop();
         }

@@ -14,10 +14,11 @@ use aedile_tests_support::guests::new_engine;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
+use crate::plan::plan_pass;
 use crate::source::{GrantSource, LoadedPlugin, load};
 use crate::{
     Builtin, Outcome, Parts, Plan, PlanParts, PluginSettings, Runtime, RuntimeError,
-    RuntimeOptions, Status,
+    RuntimeOptions, Services, Status,
 };
 
 pub(crate) use aedile_builtins::{CLEANER, EXPIRY, KV_TTL, KV_TTL_NEXT, SCRUB};
@@ -196,7 +197,15 @@ impl Cluster {
             store,
             ..self.parts("pass").await
         };
-        Runtime::run_until_idle(options, parts, Some(LONG), CancellationToken::new()).await
+        Runtime::run_until_idle_with(
+            options,
+            parts,
+            Services::default(),
+            Some(LONG),
+            CancellationToken::new(),
+        )
+        .await
+        .map(|pass| pass.report)
     }
 
     pub(super) async fn pass(&self) -> Outcome {
@@ -209,15 +218,16 @@ impl Cluster {
         let reader = Reader::open(&self.url(), &self.clock)
             .await
             .expect("a reader");
+        let view = reader.view().await.expect("a view");
         let parts = PlanParts {
             clock: self.clock.clone(),
             engine: self.engine.clone(),
             reader,
             store: self.store(),
         };
-        crate::plan(self.options("plan"), parts)
-            .await
-            .expect("a plan")
+        let services = Services::default();
+        let pass = plan_pass(view, self.options("plan"), parts, &services).await;
+        pass.expect("a plan").plan.report
     }
 
     pub(super) async fn view(&self) -> aedile_log::View {

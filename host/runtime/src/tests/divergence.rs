@@ -4,7 +4,7 @@ use aedile_log::clear_divergence;
 
 use super::cluster::Cluster;
 use crate::guard::picomq::testing::World;
-use crate::{Role, Runtime};
+use crate::{Role, Runtime, Services};
 
 /// A cluster with something to clean, and a node that leads it.
 async fn leading() -> (Cluster, crate::RuntimeHandle) {
@@ -13,7 +13,7 @@ async fn leading() -> (Cluster, crate::RuntimeHandle) {
     let cluster = Cluster::with(&world.commands).await;
     cluster.put(&live, b"data");
     let parts = cluster.parts("a").await;
-    let handle = Runtime::start(cluster.options("a"), parts)
+    let handle = Runtime::start(cluster.options("a"), parts, Services::default())
         .await
         .expect("it starts");
     cluster
@@ -58,7 +58,7 @@ async fn a_diverged_node_gives_the_lease_back_and_contends_again_once_cleared() 
 
     // The divergence survives a restart.
     let parts = cluster.parts("a").await;
-    let handle = Runtime::start(cluster.options("a"), parts)
+    let handle = Runtime::start(cluster.options("a"), parts, Services::default())
         .await
         .expect("it starts");
     cluster.until(&handle, "it stays out", diverged).await;

@@ -4,7 +4,7 @@ use aedile_state::Command;
 
 use super::cluster::Cluster;
 use crate::guard::picomq::testing::World;
-use crate::{Role, Runtime};
+use crate::{Role, Runtime, Services};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn automq_1171_a_hundred_thousand_lapsed_reservations_are_one_row() {
@@ -31,9 +31,13 @@ async fn automq_3523_a_reservation_lapses_at_its_deadline_not_before() {
     let deadline = cluster.clock.unix().0 + 4_000;
     world.reserve_at(deadline - 10, 3, 10);
     cluster.append(&world.commands).await;
-    let handle = Runtime::start(cluster.options("a"), cluster.parts("a").await)
-        .await
-        .expect("it starts");
+    let handle = Runtime::start(
+        cluster.options("a"),
+        cluster.parts("a").await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts");
     let expired =
         |status: &crate::Status| status.role == Role::Holder && status.backlog.reservations == 0;
     let mut seen = false;
@@ -51,9 +55,13 @@ async fn automq_3523_a_reservation_lapses_at_its_deadline_not_before() {
     late.reserve_at(0, 2, 1);
     cluster.append(&late.commands).await;
     assert_eq!(cluster.view().await.state.counts().reservations, 2);
-    let again = Runtime::start(cluster.options("a"), cluster.parts("a").await)
-        .await
-        .expect("it starts");
+    let again = Runtime::start(
+        cluster.options("a"),
+        cluster.parts("a").await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts");
     cluster.until(&again, "it lapses at once", expired).await;
     again.stop().await;
 }

@@ -4,7 +4,7 @@ use aedile_state::{ObjectId, Operation};
 
 use super::cluster::{Cluster, SCRUB};
 use crate::guard::picomq::testing::World;
-use crate::{Builtin, PluginSettings, Role, Runtime, RuntimeError};
+use crate::{Builtin, PluginSettings, Role, Runtime, RuntimeError, Services};
 
 /// Takes the lease away within the statement that acquires it. The statement still returns
 /// the acquired row.
@@ -56,7 +56,9 @@ async fn a_node_that_was_fenced_out_ends_its_term() {
         builtin.settings.fenced = true;
     }
     let parts = cluster.parts("a").await;
-    let handle = Runtime::start(options, parts).await.expect("it starts");
+    let handle = Runtime::start(options, parts, Services::default())
+        .await
+        .expect("it starts");
     let status = cluster
         .until(&handle, "the term ends", |status| {
             status.terms > 0 && status.role == Role::Follower && status.detail.contains("thief")

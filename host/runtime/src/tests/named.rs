@@ -7,7 +7,7 @@ use aedile_state::Command;
 use super::cluster::{Cluster, KV_TTL};
 use crate::guard::picomq::testing::World;
 use crate::{
-    NamedLease, Role, Runtime, RuntimeHandle, RuntimeOptions, Status, TermStatus, control,
+    NamedLease, Role, Runtime, RuntimeHandle, RuntimeOptions, Services, Status, TermStatus, control,
 };
 
 const SETTINGS: &str = r#"
@@ -41,7 +41,9 @@ async fn start(cluster: &Cluster, node: &str, contends: bool) -> RuntimeHandle {
         ..cluster.options(node)
     };
     let parts = cluster.parts(node).await;
-    Runtime::start(options, parts).await.expect("it starts")
+    Runtime::start(options, parts, Services::default())
+        .await
+        .expect("it starts")
 }
 
 fn sweeps(status: &Status) -> Option<&NamedLease> {

@@ -7,7 +7,7 @@ use aedile_state::{Command, ObjectId, Operation};
 use super::cluster::Cluster;
 use crate::control::picomq::parked::{Asked, PREFIX, Parked, Request};
 use crate::guard::picomq::testing::World;
-use crate::{Retries, Runtime, RuntimeHandle, RuntimeOptions};
+use crate::{Retries, Runtime, RuntimeHandle, RuntimeOptions, Services};
 
 /// A backoff schedule that is short enough for a test.
 fn quick(cluster: &Cluster, node: &str) -> RuntimeOptions {
@@ -26,9 +26,13 @@ fn quick(cluster: &Cluster, node: &str) -> RuntimeOptions {
 }
 
 async fn start(cluster: &Cluster, node: &str) -> RuntimeHandle {
-    Runtime::start(quick(cluster, node), cluster.parts(node).await)
-        .await
-        .expect("it starts")
+    Runtime::start(
+        quick(cluster, node),
+        cluster.parts(node).await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts")
 }
 
 async fn ask(cluster: &Cluster, asked: Asked) {

@@ -7,7 +7,7 @@ use aedile_state::Command;
 
 use super::cluster::{CLEANER, Cluster, KV_TTL, KV_TTL_NEXT, LONG};
 use crate::guard::picomq::testing::World;
-use crate::{PluginState, Runtime, RuntimeHandle, Status};
+use crate::{PluginState, Runtime, RuntimeHandle, Services, Status};
 
 const SETTINGS: &str = r#"
 grants = ["state", "metrics", "commands.put-kv", "commands.delete-kv"]
@@ -22,7 +22,7 @@ rules = [{ prefix = "tmp/", ttl = "1ms" }]
 async fn start(cluster: &Cluster) -> RuntimeHandle {
     let mut options = cluster.options("a");
     options.plugin_dir = Some(cluster.plugins());
-    Runtime::start(options, cluster.parts("a").await)
+    Runtime::start(options, cluster.parts("a").await, Services::default())
         .await
         .expect("it starts")
 }
@@ -262,7 +262,7 @@ async fn a_missing_plugin_directory_fails_startup() {
     let cluster = Cluster::empty();
     let mut options = cluster.options("a");
     options.plugin_dir = Some(cluster.plugins().join("missing"));
-    let error = Runtime::start(options, cluster.parts("a").await)
+    let error = Runtime::start(options, cluster.parts("a").await, Services::default())
         .await
         .expect_err("no such directory");
     assert!(error.to_string().contains("missing"), "{error}");

@@ -16,7 +16,7 @@ use crate::guard::picomq::testing::World;
 use crate::guard::{CallLimit, DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::source::PluginSet;
-use crate::{Parts, PluginState, Role, Runtime};
+use crate::{Parts, PluginState, Role, Runtime, Services};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
@@ -34,7 +34,7 @@ async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
         builtin.settings.schedule.jitter = Some(Duration::ZERO);
     }
     options.builtins[0].settings.config = serde_json::json!({ "objects-per-tick": 300 });
-    let first = Runtime::start(options, cluster.parts("a").await)
+    let first = Runtime::start(options, cluster.parts("a").await, Services::default())
         .await
         .expect("it starts");
     let status = cluster
@@ -46,9 +46,13 @@ async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
     assert!(live.iter().all(|&id| cluster.has(id)));
     let epoch = status.epoch;
 
-    let second = Runtime::start(cluster.options("b"), cluster.parts("b").await)
-        .await
-        .expect("it starts");
+    let second = Runtime::start(
+        cluster.options("b"),
+        cluster.parts("b").await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts");
     cluster
         .until(&second, "it follows", |status| {
             status.role == Role::Follower && status.detail.contains("leads")
@@ -219,7 +223,7 @@ async fn one_plugin_that_always_fails_is_quarantined_and_the_others_go_on() {
     let mut options = cluster.options("a");
     options.plugin_dir = Some(cluster.plugins());
     options.failures = 2;
-    let handle = Runtime::start(options, cluster.parts("a").await)
+    let handle = Runtime::start(options, cluster.parts("a").await, Services::default())
         .await
         .expect("it starts");
     let status = cluster
@@ -271,7 +275,7 @@ async fn a_holder_whose_every_plugin_is_quarantined_steps_down() {
     options.builtins.clear();
     options.plugin_dir = Some(cluster.plugins());
     options.failures = 1;
-    let handle = Runtime::start(options, cluster.parts("a").await)
+    let handle = Runtime::start(options, cluster.parts("a").await, Services::default())
         .await
         .expect("it starts");
     cluster
@@ -280,9 +284,13 @@ async fn a_holder_whose_every_plugin_is_quarantined_steps_down() {
         })
         .await;
     // Another node may try.
-    let other = Runtime::start(cluster.options("b"), cluster.parts("b").await)
-        .await
-        .expect("it starts");
+    let other = Runtime::start(
+        cluster.options("b"),
+        cluster.parts("b").await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts");
     cluster
         .until(&other, "another leads", |status| {
             status.role == Role::Holder
@@ -298,9 +306,13 @@ async fn an_idle_holder_leaves_the_log_alone() {
     world.objects(3);
     let cluster = Cluster::with(&world.commands).await;
     let before = cluster.view().await.index;
-    let handle = Runtime::start(cluster.options("a"), cluster.parts("a").await)
-        .await
-        .expect("it starts");
+    let handle = Runtime::start(
+        cluster.options("a"),
+        cluster.parts("a").await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts");
     cluster
         .until(&handle, "each plugin has ticked", |status| {
             status.plugins.iter().all(|plugin| plugin.ticks >= 2)
@@ -340,7 +352,7 @@ async fn a_store_that_hangs_does_not_hold_up_the_handover() {
         store: Store::open(&uri, options, cluster.clock.clone()).expect("a store"),
         ..cluster.parts("a").await
     };
-    let first = Runtime::start(cluster.options("a"), parts)
+    let first = Runtime::start(cluster.options("a"), parts, Services::default())
         .await
         .expect("it starts");
     let asked = cluster.clock.timeout(LONG, silent.accept()).await;
@@ -350,9 +362,13 @@ async fn a_store_that_hangs_does_not_hold_up_the_handover() {
 
     cluster.put(&live, b"data");
     cluster.put(&marked, b"data");
-    let second = Runtime::start(cluster.options("b"), cluster.parts("b").await)
-        .await
-        .expect("it starts");
+    let second = Runtime::start(
+        cluster.options("b"),
+        cluster.parts("b").await,
+        Services::default(),
+    )
+    .await
+    .expect("it starts");
     cluster
         .until(&second, "the successor cleans", |status| {
             status.role == Role::Holder && status.backlog.destroyed == 0
@@ -365,7 +381,11 @@ async fn a_store_that_hangs_does_not_hold_up_the_handover() {
 async fn a_leader_with_a_stalled_task_gives_up_the_lease() {
     let cluster = Cluster::with(&World::new().commands).await;
     let start = async |name| {
-        let node = Runtime::start(cluster.options(name), cluster.parts(name).await);
+        let node = Runtime::start(
+            cluster.options(name),
+            cluster.parts(name).await,
+            Services::default(),
+        );
         node.await.expect("it starts")
     };
     let leads = |status: &crate::Status| status.role == Role::Holder;

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use aedile_engine::wit::StreamRecord;
-use aedile_state::internal::Description;
-use aedile_state::internal::names::records_of;
-use aedile_state::{State, StreamId};
+use aedile_state::names::records_of;
+use aedile_state::{Description, State, StreamId};
 
 use crate::backend::{Simulated, SimulatedStream, World, fingerprint};
 use crate::model::report::operation_name;

@@ -82,7 +82,6 @@ impl Measured {
 
 /// A measurement could not be started.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum MeasureError {
     /// The plugin does not load.
     #[error(transparent)]
@@ -93,23 +92,10 @@ pub enum MeasureError {
 }
 
 /// Times `runs` ticks, each starting from the captured state, and runs one more to count
-/// instructions.
+/// instructions. Also returns what invented answers have left unmeasured.
 ///
 /// # Errors
 /// The plugin does not load, or an engine does not start.
-pub async fn measure(
-    environment: &TestEnvironment,
-    subject: &Subject,
-    runs: usize,
-) -> Result<Measured, MeasureError> {
-    let (measured, _) = measure_scenario(environment, subject, runs, Scenario::default()).await?;
-    Ok(measured)
-}
-
-/// As [`measure`], in a scenario. Also returns what invented answers have left unmeasured.
-///
-/// # Errors
-/// As [`measure`].
 // Boxed, so that a calling crate does not compile the plugin host again.
 #[inline(never)]
 pub fn measure_scenario<'a>(

@@ -36,7 +36,6 @@ use aedile_log::View;
 use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
-use crate::backend::services::Services;
 use crate::model::not_exercised::DataSource;
 use crate::model::orphan::OrphanOptions;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
@@ -44,7 +43,12 @@ use crate::model::report::LeftObject;
 use crate::model::settings::PluginSettings;
 
 pub use journal::{Boundary, Sent, Stop};
-pub use measure::{MeasureError, Measured, Share, measure};
+pub use measure::{MeasureError, Measured, Share, measure_scenario};
+pub use records::TestRecords;
+pub use responses::TestResponses;
+pub use runner::test_scenario;
+pub use scenario::{PrintedLine, Repeat, Scenario, SqlReport, TestReport};
+pub use scratch::ScratchDatabases;
 
 /// Maximum ticks to converge, excluding ticks that continue a backlog.
 pub(super) const CONVERGENCE_TICKS: usize = 64;
@@ -81,7 +85,6 @@ pub struct Subject {
 
 /// A plugin test could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TrialError {
     /// The plugin failed to load or rejected its configuration.
     #[error("{0}")]
@@ -175,52 +178,3 @@ impl Trial {
         self.failure.is_none() && self.divergences.is_empty()
     }
 }
-
-/// Tests a plugin, injecting at most `attacks` faults spread evenly over its calls.
-///
-/// # Errors
-/// Fails if the plugin cannot be loaded.
-pub async fn trial(
-    environment: &TestEnvironment,
-    subject: &Subject,
-    attacks: usize,
-) -> Result<Trial, TrialError> {
-    trial_with(environment, subject, attacks, &Services::default()).await
-}
-
-/// [`trial`] with a node's services. Nothing is sent to them, and calls that need an absent
-/// one are simulated as if it were configured.
-///
-/// # Errors
-/// Fails if the plugin cannot be loaded.
-pub async fn trial_with(
-    environment: &TestEnvironment,
-    subject: &Subject,
-    attacks: usize,
-    services: &Services,
-) -> Result<Trial, TrialError> {
-    trial_with_input(environment, subject, attacks, services, None).await
-}
-
-/// [`trial_with`] for a run that has this JSON text as its input.
-///
-/// # Errors
-/// Fails if the plugin cannot be loaded, or a node would refuse the input.
-pub async fn trial_with_input(
-    environment: &TestEnvironment,
-    subject: &Subject,
-    attacks: usize,
-    services: &Services,
-    input: Option<&str>,
-) -> Result<Trial, TrialError> {
-    let scenario = scenario::Scenario {
-        input: input.map(str::to_owned),
-        ..Default::default()
-    };
-    let report = runner::test_scenario(environment, subject, attacks, services, scenario).await?;
-    Ok(report.trial)
-}
-
-// Released names.
-#[doc(no_inline)]
-pub use self::TestEnvironment as Ground;

@@ -161,7 +161,6 @@ macro_rules! send_bare {
 }
 
 #[async_trait]
-#[deny(clippy::missing_trait_methods)]
 impl<H: Host> Host for RecordingHost<H> {
     fn log(&mut self, level: Level, line: &str) {
         let mut journal = lock(&self.journal);
@@ -523,7 +522,7 @@ impl<H: Host> Host for RecordingHost<H> {
         self.host.random_key()
     }
 
-    fn waited_time(&mut self) -> aedile_engine::internal::WaitedTime {
+    fn waited_time(&mut self) -> aedile_engine::WaitedTime {
         self.host.waited_time()
     }
 

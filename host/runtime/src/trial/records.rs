@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use aedile_engine::wit::StreamRecord;
-use aedile_state::internal::Description;
-use aedile_state::{Registry, StreamId};
+use aedile_state::{Description, Registry, StreamId};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -1,4 +1,4 @@
-//! The inputs and the report of `plugin test`, beyond those of the released [`trial`](super::trial()).
+//! The inputs and the report of `plugin test`.
 
 use serde::Serialize;
 
@@ -11,7 +11,6 @@ use crate::model::not_exercised::NotExercised;
 
 /// What a test gives a plugin besides the captured state.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Scenario {
     /// The run's input, as JSON text.
     pub input: Option<String>,
@@ -31,7 +30,6 @@ pub struct Scenario {
 
 /// The report of a test.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct TestReport {
     /// Its ticks, their effects and the idempotency checks.
     #[serde(flatten)]
@@ -48,7 +46,6 @@ pub struct TestReport {
 
 /// What a test did to its scratch databases.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct SqlReport {
     /// The rows that the baseline run changed.
     pub changed_rows: u64,
@@ -60,7 +57,6 @@ pub struct SqlReport {
 
 /// The baseline's ticks once more, from the same state, on the databases as they have left them.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Repeat {
     /// The rows that they changed again.
     pub changed_rows: u64,
@@ -72,7 +68,6 @@ pub struct Repeat {
 
 /// A line that the plugin printed or logged.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct PrintedLine {
     /// The number of its tick, from 1.
     pub tick: usize,

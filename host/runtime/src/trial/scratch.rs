@@ -13,7 +13,6 @@ use crate::model::entropy::nonce;
 
 /// Copies of SQLite files, and databases on servers.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ScratchDatabases {
     pub(super) databases: Arc<TestDatabases>,
     /// Each SQLite file as it was at the start, and the copy that the plugin changes.

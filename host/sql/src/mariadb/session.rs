@@ -11,7 +11,6 @@ use crate::{DatabaseUrl, MysqlServer};
 
 /// The parameters of a URL that apply to a job's session. The metadata's sessions have their own.
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MysqlSession {
     /// An offset or the name of a zone, which needs no escaping.
     pub time_zone: Option<String>,

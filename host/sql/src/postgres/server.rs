@@ -18,7 +18,6 @@ use crate::transport::Endpoint;
 
 /// How to reach one server and log in, according to the URL, the environment and the password file.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct PostgresServer {
     /// A host name, an IP address or the directory of a socket.
     pub host: String,

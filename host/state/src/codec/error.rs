@@ -4,7 +4,6 @@ use crate::{Dialect, DialectSet};
 
 /// An error decoding a log row or snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum DecodeError {
     /// An unknown version byte, written by a newer program.
     #[error("unknown version byte {0} (this program reads version 0)")]
@@ -36,7 +35,6 @@ pub enum DecodeError {
 
 /// An error encoding a log row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum EncodeError {
     /// The dialect does not have the command.
     #[error("dialect {dialect} does not have this command of type {code}")]

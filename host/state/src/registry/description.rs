@@ -8,7 +8,6 @@ use crate::{State, StreamId};
 
 /// The streams and settings of a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Description {
     /// One stream for each partition, in order.
     pub partitions: Vec<StreamId>,

@@ -11,7 +11,6 @@ const TOPIC_BYTES: usize = 249;
 
 /// A name record whose layout is known.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct NameRecord<'a> {
     bytes: &'a [u8],
     /// Where the last `Stream-Seq` is.

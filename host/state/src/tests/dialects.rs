@@ -90,8 +90,8 @@ proptest! {
         for payload in history(dialect, commands) {
             truth.apply_row(&payload)?;
             detected.apply_row(&payload)?;
-            prop_assert_eq!(internal::contradiction(&truth, &detected), None);
-            prop_assert_eq!(internal::contradiction(&detected, &truth), None);
+            prop_assert_eq!(crate::contradiction(&truth, &detected), None);
+            prop_assert_eq!(crate::contradiction(&detected, &truth), None);
             for (_, id, operation) in detected.marks_after(None) {
                 prop_assert_eq!(truth.mark(id).map(|mark| mark.1), Some(operation));
                 prop_assert_eq!(truth.is_live(id), detected.is_live(id));

@@ -31,7 +31,6 @@ pub enum Contents {
 
 /// What an object's index says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ObjectIndex {
     /// The block with the highest end offset of each stream in the object.
     LastBlocks(BTreeMap<u64, Block>),
@@ -45,7 +44,6 @@ pub enum ObjectIndex {
 
 /// A run of one stream's records within an object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Block {
     /// The offset after its last record.
     pub end_offset: u64,

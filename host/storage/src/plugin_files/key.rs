@@ -43,8 +43,19 @@ impl FileKey {
         }
     }
 
+    /// The key of a file in the metadata archive.
+    ///
+    /// # Errors
+    /// `name` could lead outside the archive.
+    pub fn archive(name: &str) -> Result<Self, FileError> {
+        Self::below(super::ARCHIVE_PREFIX.to_owned(), name)
+    }
+
     /// Any key below [`OWN_PREFIX`], including that of an unfinished write.
-    pub(crate) fn own(key: &str) -> Result<Self, FileError> {
+    ///
+    /// # Errors
+    /// `key` is elsewhere, or could lead there.
+    pub fn own(key: &str) -> Result<Self, FileError> {
         let reason = match key.strip_prefix(OWN_PREFIX) {
             Some(rest) => escape(&rest.replace(STAGING, "staging")),
             None => Some("it is not one of Aedile's keys"),

@@ -23,7 +23,6 @@ use crate::{Gate, StorageError, Store, Stored, object_key};
 
 /// An operation on a plugin's file failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum FileError {
     /// The key could resolve to a location outside the plugin's prefix.
     #[error("key `{key}` is outside the plugin's prefix: {reason}")]

@@ -59,8 +59,8 @@ async fn an_error_document_fails_any_write_whatever_its_status() {
 async fn upload_gets_time_in_proportion_to_its_size() {
     for (bytes, seconds) in [(100, 15), (1 << 20, 23)] {
         let env = Fixture::new(|_| Response::status(super::NEVER, ""));
-        let key = crate::internal::archive_key("file").unwrap();
-        let clock = crate::internal::clock(&env.store);
+        let key = FileKey::archive("file").unwrap();
+        let clock = env.store.clock();
         let began = clock.boot();
         let put = env.store.put_file(&key, vec![0; bytes].into(), &|| {
             Some(std::time::Duration::MAX)

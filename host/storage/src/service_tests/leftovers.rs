@@ -109,7 +109,7 @@ async fn an_uploads_size_is_summed_over_pages() {
             .run(fixture.store.upload_size(&entry(Upload)))
             .await
             .unwrap(),
-        10
+        Some(10)
     );
 }
 
@@ -118,10 +118,8 @@ async fn only_the_error_code_shows_that_an_upload_has_ended() {
     let upload = entry(Upload);
     for (code, expected) in [("NoSuchUpload", Some(None)), ("NoSuchUploader", None)] {
         let fixture = Fixture::new(move |_| Response::error(404, code));
-        let size = crate::internal::upload_size(&fixture.store, &upload);
+        let size = fixture.store.upload_size(&upload);
         assert_eq!(fixture.run(size).await.ok(), expected, "{code}");
-        let size = fixture.run(fixture.store.upload_size(&upload)).await;
-        assert!(matches!(size, Err(StorageError::Failed { .. })), "{size:?}");
     }
 }
 

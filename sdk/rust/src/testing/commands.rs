@@ -1,6 +1,7 @@
 //! The test host's `Commands` and `Storage` implementations.
 
 use super::{CALL_BYTES, Call, Host, external};
+use crate::Archive;
 use crate::host::{Commands, Job, Storage};
 use crate::{
     Answer, AppendError, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, ErrorKind,
@@ -391,6 +392,10 @@ impl Commands for Host {
     }
 }
 
+fn no_backups() -> CallError {
+    CallError::new(ErrorKind::Unsupported, "the fake host has no backups")
+}
+
 impl Storage for Host {
     fn delete(&mut self, ids: &[ObjectId]) -> Result<Vec<DeleteOutcome>, HostError> {
         self.send(Call::Delete(ids.to_vec()))?;
@@ -593,5 +598,13 @@ impl Storage for Host {
         Ok(self.answer(items, |host, item| {
             external::remove(&mut host.external().versions, item)
         }))
+    }
+
+    fn write_backup(&mut self, _: bool) -> Result<Archive, CallError> {
+        Err(no_backups())
+    }
+
+    fn prune_backups(&mut self, _: u64) -> Result<u32, CallError> {
+        Err(no_backups())
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{External, Model, SqlDatabase};
 use crate::guest::parse;
-use crate::host::{FIRST_ATTEMPT, Job, Logging, Metrics, NO_TOTALS};
+use crate::host::{Job, Logging, Metrics};
 use crate::{
     Answer, AttemptInfo, CallError, DeleteOutcome, ErrorKind, Failure, HostError, Level, ObjectId,
     Plugin, Report, RunInfo, RunTotals, RunTrigger, Stored, StreamId, Sweep, TimestampMs,
@@ -134,8 +134,19 @@ impl Host {
                 trigger: RunTrigger::Schedule,
                 scheduled_at: Some(now),
             },
-            current_attempt: FIRST_ATTEMPT,
-            run_totals: NO_TOTALS,
+            current_attempt: AttemptInfo {
+                is_idempotent: false,
+                retry: None,
+                has_earlier_effects: false,
+                has_sent: false,
+                is_stopping: false,
+            },
+            run_totals: RunTotals {
+                done: 0,
+                failed: 0,
+                changed_rows: 0,
+                at_least: false,
+            },
             pause: RefCell::default(),
             external: RefCell::default(),
             databases: RefCell::default(),
@@ -305,11 +316,30 @@ impl Logging for Host {
     }
 }
 
+/// Spells a series as the host does: `name{label="value"}`.
+fn series(name: &str, labels: &[(&str, &str)]) -> String {
+    let mut labels = labels.to_vec();
+    labels.retain(|(_, value)| !value.is_empty());
+    labels.sort_unstable();
+    if labels.is_empty() {
+        return name.to_owned();
+    }
+    let pair = |(label, value)| format!("{label}={}", serde_json::Value::from(value));
+    let pairs: Vec<_> = labels.into_iter().map(pair).collect();
+    format!("{name}{{{}}}", pairs.join(","))
+}
+
 impl Metrics for Host {
     fn count(&mut self, name: &str, by: u64) {
         *self.counters.entry(name.to_owned()).or_default() += by;
     }
     fn gauge(&mut self, name: &str, value: f64) {
         self.gauges.insert(name.to_owned(), value);
+    }
+    fn count_labeled(&mut self, name: &str, labels: &[(&str, &str)], by: u64) {
+        self.count(&series(name, labels), by);
+    }
+    fn gauge_labeled(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
+        self.gauge(&series(name, labels), value);
     }
 }

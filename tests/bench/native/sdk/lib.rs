@@ -105,20 +105,13 @@ impl NewRecords {
 pub mod sql {
     pub use aedile_engine::wit::{SqlResultSet as ResultSet, SqlStart as Start, SqlValue as Value};
 
-    /// The error of every SQL call.
+    /// The error of a SQL call.
     #[derive(Clone, Debug, thiserror::Error)]
-    #[error("the database `{0}` needs a Wasm host")]
-    pub struct Error(String);
-
-    impl Error {
-        pub(crate) fn unlisted(database: &str) -> Self {
-            Self(database.to_owned())
-        }
-    }
+    pub enum Error {}
 
     impl From<Error> for crate::Failure {
         fn from(error: Error) -> Self {
-            Self::Reject(error.to_string())
+            match error {}
         }
     }
 }

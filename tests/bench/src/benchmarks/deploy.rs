@@ -7,8 +7,8 @@ use std::time::Duration;
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule, Written};
-use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions};
+use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule, WriteOutcome};
+use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
@@ -85,7 +85,7 @@ async fn measure(
         record.grants.push("commands.put-kv".to_owned());
         let record = record.by(Action::Deploy, "bench", "");
         match control::write(&log, NAME, previous, record).await? {
-            Written::Written { number } => previous = number,
+            WriteOutcome::Written { number } => previous = number,
             other => anyhow::bail!("not deployed: {other:?}"),
         }
         let mut views = log.views();
@@ -145,7 +145,7 @@ pub(super) async fn node(
         keeper,
         store: store(context, dir)?,
     };
-    Ok(Runtime::start(options, parts).await?)
+    Ok(Runtime::start(options, parts, Services::default()).await?)
 }
 
 /// Builds a module that writes its version to a key on each tick, padded with extra functions.

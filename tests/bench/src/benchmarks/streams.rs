@@ -6,7 +6,7 @@ use aedile_engine::{Engine, EngineOptions};
 use aedile_log::MetaUrl;
 use aedile_ops::Node;
 use aedile_runtime::hold::{self, Target};
-use aedile_runtime::{Outcome, Parts, Runtime};
+use aedile_runtime::{Outcome, Parts, Runtime, Services};
 use aedile_state::Command;
 use serde_json::json;
 use tempfile::TempDir;
@@ -100,7 +100,10 @@ impl Cluster {
             ..node.open().await?
         };
         let (began, stop) = (context.now(), CancellationToken::new());
-        let outcome = Runtime::run_until_idle(node.runtime, parts, None, stop).await?;
+        let outcome =
+            Runtime::run_until_idle_with(node.runtime, parts, Services::default(), None, stop)
+                .await
+                .map(|pass| pass.report)?;
         let took = context.since(began);
         let totals = outcome.totals();
         let is_idle = matches!(outcome, Outcome::Idle { .. });

@@ -1,7 +1,7 @@
 //! What others can learn from a job's errors, and do to its keys.
 
 use aedile_database::without_quotations;
-use aedile_sql::internal::{Grantee, TableAccess};
+use aedile_sql::{Grantee, TableAccess};
 
 use super::*;
 

@@ -272,7 +272,7 @@ async fn every_command_that_changes_the_configuration_has_the_preflight() {
 async fn an_import_has_the_preflight() {
     let invoices = Invoices::new().await;
     let project = &invoices.project;
-    let job = aedile_builtins::internal::find_job("row-ttl").unwrap();
+    let job = aedile_builtins::find_job("row-ttl").unwrap();
     let module = project.write("job.wasm", job.bytes);
     let bundle = project.dir.path().join("job.tar").display().to_string();
     let slip = config_flag(&config(SLIP));
@@ -286,7 +286,7 @@ async fn an_import_has_the_preflight() {
 async fn a_script_needs_yes_to_drop_a_key() {
     let invoices = Invoices::new().await;
     let project = &invoices.project;
-    let job = aedile_builtins::internal::find_job("row-ttl").unwrap();
+    let job = aedile_builtins::find_job("row-ttl").unwrap();
     let module = project.write("job.wasm", job.bytes);
     let bundle = project.dir.path().join("job.tar").display().to_string();
     let mut narrow = config(YEAR);

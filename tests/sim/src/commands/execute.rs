@@ -197,8 +197,18 @@ impl Operator {
         let author = Author::new(if input.is_some() { WHO } else { &label }, "");
         self.model(|model| model.requested(&label, plugin, job));
         let input = input.as_deref();
-        let result =
-            runs::request_with_input(&self.cluster, plugin.name(), &author, input, WAIT).await;
+        let result = runs::follow_request(
+            &self.cluster,
+            runs::RunTarget::New {
+                plugin: plugin.name(),
+                input,
+                author: &author,
+                force: false,
+            },
+            WAIT,
+            &|_| {},
+        )
+        .await;
         match &result {
             Ok(requested) => {
                 let outcome = Outcome::of(&requested.request, requested.run.as_ref());

@@ -28,7 +28,7 @@ struct Object {
 impl Object {
     fn key(&self) -> String {
         let (Process { node, epoch }, position) = (self.process, self.position);
-        let prefix = aedile_storage::internal::wal_prefix(node.0);
+        let prefix = aedile_storage::wal_prefix(node.0);
         format!(
             "{prefix}_kafka_simulated/{node}/{epoch}/wal/{position}-{}",
             position + SLOT

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_log::LogHealth;
-use aedile_runtime::PluginState;
 use aedile_runtime::control::Uncommitted;
-use aedile_runtime::internal::{archive_health, are_parts_blocked};
+use aedile_runtime::{PluginState, archive_health, are_parts_blocked};
 
 use super::Sim;
 

@@ -44,7 +44,7 @@ struct System {
     output: Rc<Output>,
 }
 
-impl aedile::internal::Process for System {
+impl aedile::simulation::Process for System {
     fn clock(&self) -> SharedClock {
         self.machine.clock.clone()
     }
@@ -92,7 +92,7 @@ impl Sim {
                 output: output.clone(),
             });
             Box::pin(async move {
-                let code = aedile::internal::execute(arguments, system).await;
+                let code = aedile::simulation::execute(arguments, system).await;
                 output.code.set(Some(code));
             })
         });

@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use aedile_ops::internal::prune_with_modules;
+use aedile_ops::removal::prune_with_modules;
 use aedile_ops::{Author, Change, Cluster, Deploy};
 use aedile_tests_support::guests::modules::Module;
 

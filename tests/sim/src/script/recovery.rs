@@ -72,7 +72,7 @@ impl Sim {
         let dialect = self.0.plan.dialect;
         let restore = async move |port, clock| {
             let store = node::store(&port, &clock).expect("a store");
-            recovery::internal::rebuild_snapshot(&store, Some(dialect)).await
+            recovery::rebuild_snapshot(&store, Some(dialect)).await
         };
         let (snapshot, report) = self
             .on_operator(TIMEOUT, restore)
@@ -107,8 +107,7 @@ impl Sim {
             .await
             .expect("the log opens");
             let result =
-                recovery::internal::undelete(&log, &store, &clock, &request, &Progress::default())
-                    .await;
+                recovery::undelete(&log, &store, &clock, &request, &Progress::default()).await;
             log.close().await;
             result.map_err(|error| error.to_string())
         })

@@ -12,7 +12,6 @@ use crate::world::{Server, nanos};
 
 /// What the database holds of the log.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct LogSize {
     /// The size of its rows.
     pub bytes: usize,

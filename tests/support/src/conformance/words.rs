@@ -52,7 +52,6 @@ fn entry(dialect: Dialect, entry: &Entry) -> Value {
         Action::SetNodeSlots { target, slots } => {
             json!({"type": 24, "name": "SetNodeSlots", "target_node_id": target.0, "slots": slots})
         }
-        other => json!({"name": format!("{other:?}")}),
     };
     if let Some(sender) = entry.sender {
         fields["node_id"] = json!(sender.node.0);

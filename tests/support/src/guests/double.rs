@@ -8,11 +8,14 @@ use std::time::Duration;
 
 use aedile_clock::{ManualClock, SharedClock, SystemClock};
 use aedile_engine::wit::{
-    Answer, CallError, Compaction, Counts, DeleteOutcome, ErrorKind, HostError, KvEntry, Level,
-    Mark, Node, Object, Operation, Put, Reservation, RunInfo, Stored, Stream, StreamAt,
-    StreamCursor, StreamObject, Sweep, Transfer, Trim,
+    Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
+    DeleteOutcome, ErrorKind, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level,
+    Mark, NewRecord, Node, NodeStatus, Object, Operation, Put, ReadableStream, ReclaimedParts,
+    RecordPage, Request, Reservation, Response, RunInfo, RunTotals, RunTrigger, SqlError,
+    SqlErrorKind, Stored, Stream, StreamAt, StreamCursor, StreamDescription, StreamEnd,
+    StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage,
 };
-use aedile_engine::{Call, Fatal, Host, Reply};
+use aedile_engine::{Call, Fatal, Host, Reply, SqlReply, SqlRequest, WaitedTime};
 use async_trait::async_trait;
 use tokio::sync::Notify;
 
@@ -70,6 +73,11 @@ pub struct Double {
     pub log: Vec<(Level, String)>,
     /// Calls of `commands` and `storage`.
     pub calls: u64,
+}
+
+fn unsupported<T>(function: &str) -> Result<T, CallError> {
+    let message = format!("this host does not implement `{function}`");
+    Err(CallError::new(ErrorKind::Unsupported, message))
 }
 
 struct SetOnDrop(Arc<AtomicBool>);
@@ -335,5 +343,188 @@ impl Host for Double {
 
     async fn delete_orphan(&mut self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         self.delete(ids).await
+    }
+
+    fn stream_usage(&mut self, _: Option<u64>, _: usize) -> Result<Vec<StreamUsage>, CallError> {
+        unsupported("streams.usage")
+    }
+
+    fn stream_extents(
+        &mut self,
+        _: u64,
+        _: Option<u64>,
+        _: usize,
+    ) -> Result<Vec<Extent>, CallError> {
+        unsupported("streams.extents")
+    }
+
+    async fn delete_named_streams(&mut self, _: Vec<String>) -> Reply<Vec<Answer>> {
+        Ok(unsupported("streams.delete"))
+    }
+
+    async fn bucket_put(&mut self, _: String, _: Vec<u8>) -> Reply<()> {
+        Ok(unsupported("bucket.put"))
+    }
+
+    async fn bucket_get(&mut self, _: String, _: u64, _: u32) -> Reply<Option<Vec<u8>>> {
+        Ok(unsupported("bucket.get"))
+    }
+
+    async fn bucket_entries(
+        &mut self,
+        _: String,
+        _: Option<String>,
+        _: usize,
+    ) -> Reply<Vec<BucketEntry>> {
+        Ok(unsupported("bucket.entries"))
+    }
+
+    async fn bucket_delete(&mut self, _: String) -> Reply<()> {
+        Ok(unsupported("bucket.delete"))
+    }
+
+    async fn bucket_copy(&mut self, _: String, _: String) -> Reply<()> {
+        Ok(unsupported("bucket.copy"))
+    }
+
+    async fn bucket_copy_object(
+        &mut self,
+        _: u64,
+        _: String,
+        _: u64,
+        _: Duration,
+    ) -> Reply<Copied> {
+        Ok(unsupported("bucket.copy-object"))
+    }
+
+    async fn http_send(&mut self, _: Request, _: usize) -> Reply<Response> {
+        Ok(unsupported("http.send"))
+    }
+
+    async fn http_exchange(&mut self, _: Request, _: HttpOptions, _: usize) -> Reply<Exchanged> {
+        Ok(unsupported("http.exchange"))
+    }
+
+    async fn secret(&mut self, _: String) -> Reply<String> {
+        Ok(unsupported("secrets.get"))
+    }
+
+    fn take_secrets_to_mask(&mut self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn random_key(&mut self) -> Option<[u8; 32]> {
+        None
+    }
+
+    fn waited_time(&mut self) -> WaitedTime {
+        WaitedTime::default()
+    }
+
+    async fn health_jobs(&mut self, _: Option<String>, _: usize) -> Reply<Vec<JobHealth>> {
+        Ok(unsupported("health.jobs"))
+    }
+
+    async fn scan_uploads(&mut self, _: Option<String>, _: usize) -> Reply<UploadPage> {
+        Ok(unsupported("uploads.scan"))
+    }
+
+    async fn abort_uploads(&mut self, _: Vec<Upload>) -> Reply<Vec<Answer>> {
+        Ok(unsupported("uploads.abort"))
+    }
+
+    async fn scan_versions(&mut self, _: Option<String>, _: usize) -> Reply<VersionPage> {
+        Ok(unsupported("versions.scan"))
+    }
+
+    async fn purge_versions(&mut self, _: Vec<Version>) -> Reply<Vec<Answer>> {
+        Ok(unsupported("versions.purge"))
+    }
+
+    async fn write_backup(&mut self, _: bool) -> Reply<Archive> {
+        Ok(unsupported("backup.write"))
+    }
+
+    async fn prune_backups(&mut self, _: Duration) -> Reply<u32> {
+        Ok(unsupported("backup.prune"))
+    }
+
+    fn run_input(&mut self) -> Option<String> {
+        None
+    }
+
+    fn current_trigger(&mut self) -> RunTrigger {
+        RunTrigger::Schedule
+    }
+
+    fn current_attempt(&mut self) -> AttemptInfo {
+        AttemptInfo {
+            is_idempotent: false,
+            retry: None,
+            has_earlier_effects: false,
+            has_sent: false,
+            is_stopping: false,
+        }
+    }
+
+    fn run_totals(&mut self) -> RunTotals {
+        RunTotals {
+            done: 0,
+            failed: 0,
+            changed_rows: 0,
+            at_least: false,
+        }
+    }
+
+    fn pause(&mut self, _: &str) {}
+
+    fn readable_streams(
+        &mut self,
+        _: Option<u64>,
+        _: usize,
+    ) -> Result<Vec<ReadableStream>, CallError> {
+        unsupported("streams.readable")
+    }
+
+    async fn delete_named_at(&mut self, _: String, _: Vec<StreamEnd>) -> Reply<Answer> {
+        Ok(unsupported("streams.delete-at"))
+    }
+
+    async fn bucket_compose(&mut self, _: Vec<String>, _: String, _: Duration) -> Reply<u64> {
+        Ok(unsupported("bucket.compose"))
+    }
+
+    async fn read_records(&mut self, _: u64, _: u64, _: usize, _: usize) -> Reply<RecordPage> {
+        Ok(unsupported("records.read"))
+    }
+
+    async fn create_stream(&mut self, _: String, _: String) -> Reply<u64> {
+        Ok(unsupported("records.create"))
+    }
+
+    async fn append_records(
+        &mut self,
+        _: u64,
+        _: u64,
+        _: Vec<NewRecord>,
+    ) -> Result<Result<u64, AppendError>, Fatal> {
+        Ok(unsupported("records.append").map_err(AppendError::Failed))
+    }
+
+    fn describe_stream(&mut self, _: &str) -> Result<Option<StreamDescription>, CallError> {
+        unsupported("streams.describe")
+    }
+
+    fn node_status(&mut self, _: Option<i32>, _: usize) -> Result<Vec<NodeStatus>, CallError> {
+        unsupported("nodes.status")
+    }
+
+    async fn reclaim_parts(&mut self) -> Reply<ReclaimedParts> {
+        Ok(unsupported("storage.reclaim-parts"))
+    }
+
+    async fn sql(&mut self, _: SqlRequest) -> Result<Result<SqlReply, SqlError>, Fatal> {
+        let message = "this host does not implement `sql`";
+        Ok(Err(SqlError::new(SqlErrorKind::UnlistedDatabase, message)))
     }
 }

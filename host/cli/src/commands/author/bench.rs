@@ -2,18 +2,17 @@
 
 use std::path::Path;
 
-use aedile_runtime::internal::{measure_scenario, shown_result};
-use aedile_runtime::trial::{MeasureError, Measured};
+use aedile_runtime::shown_result;
+use aedile_runtime::trial::{MeasureError, Measured, measure_scenario};
 use clap::ArgMatches;
 
 use super::environment;
-use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
 use crate::output::{self, format};
-use crate::settings;
+use crate::{commands, settings};
 
 /// Default number of timed ticks.
 const RUNS: usize = 100;

@@ -5,18 +5,17 @@ use std::path::Path;
 use aedile_engine::Grant;
 use aedile_ops::schema;
 use aedile_runtime::Services;
-use aedile_runtime::internal::{Scenario, TestReport, test_scenario};
+use aedile_runtime::trial::{Scenario, TestReport, test_scenario};
 use clap::ArgMatches;
 use serde::Serialize;
 use serde_json::json;
 
 use super::environment;
-use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::{self, format};
-use crate::settings;
+use crate::{commands, settings};
 
 /// The result of one check.
 #[derive(Clone, Debug, Serialize)]

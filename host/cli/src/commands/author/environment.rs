@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
-use aedile_ops::internal::with_reader;
+use aedile_ops::with_reader;
 use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
 use aedile_runtime::trial::{Subject, TestEnvironment};
 use aedile_runtime::{OrphanOptions, PluginSettings};

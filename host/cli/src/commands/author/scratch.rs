@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_runtime::DatabaseAccess;
-use aedile_runtime::internal::{ScratchDatabases, listed_name};
+use aedile_runtime::trial::ScratchDatabases;
+use aedile_runtime::{DatabaseAccess, listed_name};
 use aedile_sql::DatabaseUrl;
 use clap::ArgMatches;
 use tempfile::TempDir;

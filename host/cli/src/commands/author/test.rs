@@ -4,11 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::Engine;
-use aedile_runtime::internal::{
-    PrintedLine, Scenario, SqlReport, TestRecords, TestReport, TestResponses, TestSecrets,
-    instance_name, shown_result, test_scenario,
+use aedile_runtime::control::instance_name;
+use aedile_runtime::trial::{
+    PrintedLine, Scenario, SqlReport, TestEnvironment, TestRecords, TestReport, TestResponses,
+    test_scenario,
 };
-use aedile_runtime::trial::TestEnvironment;
+use aedile_runtime::{TestSecrets, shown_result};
 use clap::ArgMatches;
 use serde_json::Value;
 

@@ -6,8 +6,8 @@ use aedile_log::RunRecord;
 use aedile_ops::follow::{Event, Follower};
 use aedile_ops::format;
 use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
+use aedile_runtime::RunDetail;
 use aedile_runtime::activity::LogExcerpt;
-use aedile_runtime::internal::RunDetail;
 use aedile_runtime::runs::is_interim;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -70,12 +70,7 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
                 .map(|run| as_json(&run).to_string())
                 .collect());
         }
-        Ok(follower
-            .poll(feed)
-            .await?
-            .iter()
-            .filter_map(describe)
-            .collect())
+        Ok(follower.poll(feed).await?.iter().map(describe).collect())
     };
     let follow = async {
         let mut reachable = true;
@@ -103,8 +98,8 @@ pub(super) fn as_json(run: &RunRecord) -> Value {
     value
 }
 
-fn describe(event: &Event) -> Option<String> {
-    Some(match event {
+fn describe(event: &Event) -> String {
+    match event {
         Event::Line(line) => commands::runs::log_line(line, Style::stdout()),
         Event::Omitted(lines) => commands::runs::omitted(*lines),
         Event::Running(run) => format!(
@@ -118,8 +113,7 @@ fn describe(event: &Event) -> Option<String> {
         ),
         Event::Ended(run) if LogExcerpt::of_run(run).is_some() => result(run),
         Event::Ended(run) => as_text(run),
-        _ => return None,
-    })
+    }
 }
 
 /// A run's log lines, followed by its result.

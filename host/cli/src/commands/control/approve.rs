@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_ops::internal::RunTarget;
-use aedile_ops::runs::{self, HeldRun, RequestedRun};
+use aedile_ops::runs::{self, HeldRun, RequestedRun, RunTarget};
 use aedile_ops::{Author, Cluster, format};
 use clap::ArgMatches;
 use serde_json::{Value, json};

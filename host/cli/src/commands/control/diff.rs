@@ -1,6 +1,6 @@
 //! `aedile plugin diff`: compares two revisions.
 
-use aedile_ops::internal::VersionSettings;
+use aedile_ops::VersionSettings;
 use aedile_ops::{Difference, format};
 use aedile_runtime::control::{self, Revision, unreadable};
 use aedile_state::State;

@@ -1,6 +1,6 @@
 //! `aedile export`: prints the deployed jobs as a jobs file.
 
-use aedile_ops::internal::{Export, Selection};
+use aedile_ops::jobs::{Export, Selection};
 use clap::ArgMatches;
 
 use super::flags::locate;

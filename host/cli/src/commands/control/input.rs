@@ -4,8 +4,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use aedile_engine::{EngineOptions, LoadError};
-use aedile_ops::internal::builtin_job;
-use aedile_ops::{Deploy, Grants, Import};
+use aedile_ops::{Deploy, Grants, Import, builtin_job};
 use aedile_supply::{Bundle, Registry};
 use anyhow::Context as _;
 

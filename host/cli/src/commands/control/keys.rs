@@ -2,10 +2,9 @@
 
 use std::io::{self, Read as _};
 
-use aedile_ops::internal::with_log;
-use aedile_ops::internal::{Effect, log_notice};
 use aedile_ops::keys::{KeyChange, KeyList, Keys, MAX_VALUE_BYTES};
-use aedile_ops::{Outcome, format};
+use aedile_ops::standalone::{Effect, log_notice};
+use aedile_ops::{Outcome, format, with_log};
 use anyhow::Context as _;
 use clap::ArgMatches;
 use serde_json::json;

@@ -3,8 +3,7 @@
 use std::num::NonZeroU64;
 
 use aedile_ops::format;
-use aedile_ops::internal::{PrunedModules, prune_with_modules};
-use aedile_ops::removal::Purge;
+use aedile_ops::removal::{PrunedModules, Purge, prune_with_modules};
 use clap::ArgMatches;
 use serde_json::json;
 

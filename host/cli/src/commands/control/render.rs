@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use aedile_clock::UnixMillis;
 use aedile_engine::Grant;
-use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::runs::HeldRun;
-use aedile_ops::{Conflict, Outcome, Report, format};
-use aedile_runtime::Plan;
+use aedile_ops::{Conflict, Listing, Outcome, Report, Subject, format};
 use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
-use aedile_runtime::internal::{cron_local_time, cron_zone};
+use aedile_runtime::{Plan, cron_local_time, cron_zone};
 use chrono::Datelike as _;
 use serde_json::{Value, json};
 

@@ -4,10 +4,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aedile_engine::credentials::masked_text;
-use aedile_ops::internal::{RunTarget, follow_request};
-use aedile_ops::runs::{self, Declared, Requested, RequestedRun, RunState, WaitKind, WaitReason};
+use aedile_ops::runs::{
+    self, Declared, Requested, RequestedRun, RunState, RunTarget, WaitKind, WaitReason,
+    follow_request,
+};
 use aedile_ops::{Cluster, format};
-use aedile_runtime::internal::{Items, join_clauses};
+use aedile_runtime::{Items, join_clauses};
 use clap::ArgMatches;
 use serde_json::{Value, json};
 

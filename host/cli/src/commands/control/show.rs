@@ -1,14 +1,14 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
 use aedile_log::NodeRecord;
-use aedile_ops::internal::{Candidate, Listing, Overview, PluginVersions, Subject};
+use aedile_ops::overview::{Candidate, Overview, PluginVersions};
 use aedile_ops::runs::HeldRun;
-use aedile_ops::{Cluster, format, rollout};
-use aedile_runtime::control::{self, Damaged, ModuleRef, Record, Revision};
-use aedile_runtime::internal::{
-    Heartbeat, Membership, awaited_promotion, latest_number, state_version, why_unproven,
+use aedile_ops::{Cluster, Listing, Subject, format, rollout};
+use aedile_runtime::control::{
+    self, Damaged, Membership, ModuleRef, Record, Revision, awaited_promotion, latest_number,
+    state_version, why_unproven,
 };
-use aedile_runtime::{PluginStatus, RunLimits, Wanted, WantedState};
+use aedile_runtime::{Heartbeat, PluginStatus, RunLimits, Wanted, WantedState};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -18,10 +18,9 @@ use crate::commands::status::word;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
-use crate::output;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
-use crate::settings;
+use crate::{output, settings};
 
 /// Show one plugin.
 pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {

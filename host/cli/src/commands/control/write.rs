@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use aedile_ops::controls::STOP_TIMEOUT;
-use aedile_ops::internal::{Draft, split_grants};
-use aedile_ops::rollout;
-use aedile_ops::{Change, Edit, Error, Grants};
+use aedile_ops::{Change, Draft, Edit, Error, Grants, rollout, split_grants};
 use anyhow::Context as _;
 use clap::ArgMatches;
 use serde_json::json;

@@ -7,8 +7,10 @@ use std::time::Duration;
 use aedile_clock::Workers;
 use aedile_log::MetaUrl;
 use aedile_ops::Node;
-use aedile_runtime::internal::{HttpProxy, check_secrets, database_urls};
-use aedile_runtime::{DatabaseAccess, DatabaseEntry, HttpAccess, SecretAccess, SecretEntry};
+use aedile_runtime::{
+    DatabaseAccess, DatabaseEntry, HttpAccess, HttpProxy, SecretAccess, SecretEntry, check_secrets,
+    database_urls,
+};
 use clap::ArgMatches;
 use tokio::signal::unix::Signal;
 

@@ -6,8 +6,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use aedile_runtime::Observer;
-use aedile_runtime::internal::StopProgress;
+use aedile_runtime::{Observer, StopProgress};
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::Exit;

@@ -33,7 +33,7 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
         scan.streams = usize::MAX;
     }
 
-    let work = Box::pin(cluster.usage_with_listing(&scan));
+    let work = Box::pin(cluster.usage(&scan));
     let (mut usage, listing) =
         progress::reporting(&cluster.clock, work, || status(scan.progress())).await?;
     for text in usage.problems.iter_mut().chain(&mut usage.notes) {

@@ -1,7 +1,7 @@
 //! The breakdown as text.
 
-use aedile_ops::internal::{Listing, Subject};
 use aedile_ops::usage::{Category, CategoryUsage, LiveUsage, Price, Usage};
+use aedile_ops::{Listing, Subject};
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::style::Style;
@@ -63,7 +63,6 @@ fn label(category: Category) -> (&'static str, &'static str) {
         Category::Foreign => ("foreign", "unknown to this cluster"),
         Category::NoncurrentVersions => ("noncurrent versions", "deleted or overwritten"),
         Category::IncompleteUploads => ("incomplete uploads", "unfinished multipart uploads"),
-        _ => ("other", ""),
     }
 }
 

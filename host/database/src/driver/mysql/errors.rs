@@ -1,6 +1,6 @@
 //! Classifies MySQL's errors, most of which share the SQLSTATEs `HY000` and `42000`.
 
-use aedile_sql::internal::mariadb_message;
+use aedile_sql::mariadb_message;
 
 use crate::quotation::{is_named_in, words};
 use crate::{Error, ErrorKind, Rows};

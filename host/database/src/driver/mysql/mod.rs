@@ -12,8 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::MysqlServer;
-use aedile_sql::internal::{MysqlSession, RowLimit};
+use aedile_sql::{MysqlServer, MysqlSession, RowLimit};
 use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
 use futures_util::future::BoxFuture;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_sql::internal::MysqlSession;
+use aedile_sql::MysqlSession;
 use sqlx::mysql::{MySqlConnection, MySqlRow, MySqlTypeInfo};
 use sqlx::{AssertSqlSafe, Column as _, Executor as _, Row as _};
 

@@ -1,7 +1,7 @@
 //! Starts a session, and cancels its statement.
 
 use aedile_sql::PostgresServer;
-use aedile_sql::internal::Route;
+use aedile_sql::Route;
 use bytes::BytesMut;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;

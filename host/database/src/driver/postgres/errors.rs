@@ -1,6 +1,6 @@
 //! Interprets the server's errors and notices.
 
-use aedile_sql::internal::{POSTGRES_QUOTES, postgres_message};
+use aedile_sql::{POSTGRES_QUOTES, postgres_message};
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{ErrorFields, ErrorResponseBody};
 

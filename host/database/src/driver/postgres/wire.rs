@@ -1,6 +1,6 @@
 //! Sends and receives the protocol's messages.
 
-use aedile_sql::internal::Socket;
+use aedile_sql::Socket;
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use postgres_protocol::message::backend::{
     DATA_ROW_TAG, ERROR_RESPONSE_TAG, Header, Message, NOTICE_RESPONSE_TAG,

@@ -5,10 +5,9 @@
 
 use crate::history::DELETE_BATCH;
 use crate::history::query::{Condition, HistoryQuery, RowKind};
-use crate::internal::{OF_BACKUP, OF_REQUEST};
 use crate::store::statement::Value;
 use crate::store::to_column;
-use crate::{Backend, OF_LEASE, RUNS_KEPT, RunRecord};
+use crate::{Backend, OF_BACKUP, OF_LEASE, OF_REQUEST, RUNS_KEPT, RunRecord};
 
 const IS_RUN: &str = "plugin NOT LIKE '%:%'";
 

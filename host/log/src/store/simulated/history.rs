@@ -6,8 +6,7 @@ use super::Simulated;
 use crate::history::HistoryStore;
 use crate::history::index::IndexState;
 use crate::history::query::{Condition, HistoryQuery, RowKind};
-use crate::internal::{OF_BACKUP, OF_REQUEST};
-use crate::{LogError, OF_LEASE, RunRecord};
+use crate::{LogError, OF_BACKUP, OF_LEASE, OF_REQUEST, RunRecord};
 
 #[async_trait]
 impl HistoryStore for Simulated {

@@ -8,14 +8,15 @@ mod wait;
 use std::time::Duration;
 
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{self, Action, Record, Revision};
-use aedile_runtime::internal::{
-    Heartbeat, KnownFacts, NO_STAND_IN, RunOutcome, Versions, awaited_promotion, awaits_approval,
-    may_roll_back, withheld_rollback,
+use aedile_runtime::control::{
+    self, Action, KnownFacts, NO_STAND_IN, Record, Revision, Versions, awaited_promotion,
+    awaits_approval, may_roll_back, withheld_rollback,
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
-use aedile_runtime::{Attempt, PluginState, PluginStatus, Role, WantedState};
+use aedile_runtime::{
+    Attempt, Heartbeat, PluginState, PluginStatus, Role, RunOutcome, WantedState,
+};
 use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
@@ -56,7 +57,6 @@ pub struct NodeProgress {
 /// What a revision's first ticks have shown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "state", content = "detail", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Verdict {
     /// The revision has had a successful tick, or it disables or removes the plugin.
     Accepted,
@@ -75,7 +75,6 @@ pub enum Verdict {
 /// The result of waiting for a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[must_use = "the change may have been refused or rolled back"]
-#[non_exhaustive]
 pub struct Rollout {
     /// The last state of each live node. After a rollback, each is [`Progress::Refused`].
     pub nodes: Vec<NodeProgress>,
@@ -356,7 +355,7 @@ fn undoes(rollback: &Record, change: &Record) -> bool {
 /// The error of the changed version in a node's plugin status.
 fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, subject: Subject) -> Option<&'a str> {
     let error = plugin.error.as_deref()?;
-    let is_canary_error = node.canary_error(plugin) == Some(error);
+    let is_canary_error = node.canary_error(&plugin.name) == Some(error);
     let concerns_change = match (&plugin.wanted.as_ref()?.state, subject) {
         (_, Subject::Live(_)) => !is_canary_error,
         (WantedState::Running, _) => true,

@@ -9,10 +9,8 @@ use std::time::Duration;
 
 use aedile_lease::is_native;
 use aedile_log::Log;
-use aedile_log::internal::clock;
 use aedile_runtime::PluginState;
-use aedile_runtime::control::{self, Action};
-use aedile_runtime::internal::{OpenTerm, TermWatch};
+use aedile_runtime::control::{self, Action, OpenTerm, TermWatch};
 use aedile_state::State;
 
 use super::{NodeProgress, Progress, Rollout, Verdict};
@@ -146,7 +144,7 @@ pub(crate) async fn await_stops(
     let view = log.view();
     let stop = |&(report, revision)| Stop::of(&view.state, report, revision);
     let stops: Vec<_> = changes.iter().map(stop).collect();
-    let patience = Patience::new(clock(log), timeout);
+    let patience = Patience::new(log.clock(), timeout);
     let mut watch = TermWatch::default();
     loop {
         let read = patience.poll(Box::pin(read_holders(log, &mut watch))).await;

@@ -8,8 +8,9 @@ mod text;
 use std::collections::BTreeSet;
 
 use aedile_engine::{Engine, Grant};
-use aedile_runtime::control::{self, DEFAULT_GRANTS, ModuleRef, Record, StoredModule};
-use aedile_runtime::internal::{Versions, module_of, requested_grants};
+use aedile_runtime::control::{
+    self, DEFAULT_GRANTS, ModuleRef, Record, StoredModule, Versions, module_of, requested_grants,
+};
 use aedile_state::State;
 use serde::Serialize;
 
@@ -27,7 +28,6 @@ use crate::{Cluster, Error, check_name, format};
 
 /// The jobs to export.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Selection {
     /// Every deployed job.
     All,
@@ -39,7 +39,6 @@ pub enum Selection {
 
 /// A jobs file, and what it lacks.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Export {
     /// The file's text.
     pub file: String,
@@ -55,7 +54,6 @@ pub struct Export {
 
 /// A job that is commented out.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Omission {
     /// Its name.
     pub plugin: String,

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use aedile_clock::{Mutant, mutant};
-use aedile_log::internal::StoredLog;
-use aedile_log::{LogError, Reader, View};
-use aedile_runtime::internal::{
+use aedile_log::{LogError, Reader, StoredLog, View};
+use aedile_runtime::archive::{
     ArchiveError, Chain, History, Lineage, LostRows, Relation, Replay, RestoreRecord,
     STALE_RESTORE, Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork,
     recorded_fork_from_store, replay, supersedes,
 };
-use aedile_state::internal::STANDALONE_KEY;
-use aedile_state::{Dialect, State, Stream, StreamId};
+use aedile_state::{Dialect, STANDALONE_KEY, State, Stream, StreamId};
 use aedile_storage::{StorageError, Store};
 
 use super::inventory::Inventory;
@@ -502,7 +500,7 @@ impl<'a> Histories<'a> {
                 continue;
             };
             if let Some(evidence) =
-                aedile_state::internal::contradiction(&replay.history.state, &origin.latest)
+                aedile_state::contradiction(&replay.history.state, &origin.latest)
             {
                 return Err(Error::Unsafe(format!(
                     "the history of {} has been replaced since: {evidence}. To go back to it, add --chain {}",

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use aedile_engine::Manifest;
-use aedile_runtime::internal::{PLUGIN_KEYS, Versions};
+use aedile_runtime::control::Versions;
+use aedile_runtime::guard::PLUGIN_KEYS;
 use aedile_runtime::{Builtin, control, hold};
 use aedile_state::{Registry, State, StreamId};
 use serde::Serialize;
@@ -27,7 +28,6 @@ const REMOVING_GRANTS: [&str; 5] = [
 
 /// How a restore changes the current state.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Changes {
     /// The records that can no longer be read afterwards.
     pub dropped: Vec<StreamRecords>,
@@ -60,7 +60,6 @@ pub struct Changes {
 
 /// A number of records of one stream.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct StreamRecords {
     /// The stream's id.
     pub stream: u64,
@@ -72,7 +71,6 @@ pub struct StreamRecords {
 
 /// A stream's name in the current state and in the restored one.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct NameChange {
     /// The stream's id.
     pub stream: u64,
@@ -84,7 +82,6 @@ pub struct NameChange {
 
 /// A stream with records that its producers' stored state may not include.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ProducerReset {
     /// The stream's id.
     pub stream: u64,

@@ -5,10 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::internal::{Excluded, Lineage, RestoreRecord, is_pending};
-use aedile_state::internal::is_deleted;
-use aedile_state::{ObjectId, State, StreamId};
-use aedile_storage::internal::{Layout, layout};
+use aedile_runtime::archive::{Excluded, Lineage, RestoreRecord, is_pending};
+use aedile_state::{ObjectId, State, StreamId, is_deleted};
+use aedile_storage::source::{Layout, layout};
 use aedile_storage::{StorageError, Store};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 

@@ -7,11 +7,12 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::internal::node_epochs;
-use aedile_state::internal::is_deleted;
-use aedile_state::{NodeId, ObjectId, ObjectRef, Registry, State, Stream, StreamId, is_composite};
-use aedile_storage::internal::{IndexEntry, Layout, layout};
-use aedile_storage::{StorageError, Store};
+use aedile_runtime::archive::node_epochs;
+use aedile_state::{
+    NodeId, ObjectId, ObjectRef, Registry, State, Stream, StreamId, is_composite, is_deleted,
+};
+use aedile_storage::source::{Layout, layout};
+use aedile_storage::{IndexEntry, StorageError, Store};
 
 use super::base::Origin;
 use super::inventory::{Differences, Inventory, is_newer, layouts};

@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aedile_runtime::internal::{self as archive, Chain, Replay};
+use aedile_runtime::archive;
+use aedile_runtime::archive::{Chain, Replay};
 use aedile_state::{NodeId, ObjectId, Operation, State, StreamId};
-use aedile_storage::TRIAL_IDS;
-use aedile_storage::internal::{
-    ARCHIVE_PREFIX, Batch, IndexEntry, Layout, Source, layout, wal_prefix,
+use aedile_storage::source::{Layout, Source, layout};
+use aedile_storage::{
+    ARCHIVE_PREFIX, Batch, IndexEntry, KeyKind, Listing, StorageError, Store, TRIAL_IDS, key_kind,
+    object_key, wal_prefix,
 };
-use aedile_storage::{KeyKind, Listing, StorageError, Store, key_kind, object_key};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::boundary::{Boundary, Owner, Write};
-use super::saved_log;
 use super::versions::{self, Version};
 use super::wal::Wal;
-use super::{logs, recorded};
+use super::{logs, recorded, saved_log};
 use crate::recovery::blocks::Block;
 use crate::recovery::patch::Stores;
 use crate::recovery::{CONCURRENCY, Progress};

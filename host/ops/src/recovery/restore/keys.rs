@@ -1,9 +1,8 @@
 //! The keys of a restored state: decisions, producers and names. This module does no I/O.
 
-use aedile_runtime::internal::{carried_decisions, suspend_runs};
-use aedile_state::internal::{NameRecord, Repair};
-use aedile_state::{Registry, State, StreamId};
-use aedile_storage::internal::payload::{envelope_timestamp, is_kafka_batch};
+use aedile_runtime::control::{carried_decisions, suspend_runs};
+use aedile_state::{NameRecord, Registry, Repair, State, StreamId};
+use aedile_storage::payload::{envelope_timestamp, is_kafka_batch};
 
 use super::changes::ProducerReset;
 use super::evidence::Evidence;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use aedile_runtime::internal::node_epochs;
+use aedile_runtime::archive::node_epochs;
 use aedile_state::{NodeId, State};
-use aedile_storage::{StorageUri, Store, StoreOptions, internal as storage};
+use aedile_storage::{StorageUri, Store, StoreOptions};
 
 use crate::describe;
 
@@ -63,13 +63,9 @@ async fn open(location: &str, searched: &Store) -> Result<Option<Store>, String>
         return Ok(None);
     }
     let is_relative = uri.directory().is_some_and(Path::is_relative);
-    let uri = storage::with_credentials_of(searched, uri);
+    let uri = uri.with_variables_of(searched.uri());
     let opening = async {
-        let store = Store::open(
-            &uri,
-            StoreOptions::default(),
-            storage::clock(searched).clone(),
-        )?;
+        let store = Store::open(&uri, StoreOptions::default(), searched.clock().clone())?;
         store.check().await?;
         let is_other = store.identity().await? != searched.identity().await?;
         Ok::<_, aedile_storage::StorageError>(is_other.then_some(store))

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use aedile_log::Reader;
 use aedile_runtime::LeaseStatus;
-use aedile_runtime::internal::{is_pending, node_epochs};
+use aedile_runtime::archive::{is_pending, node_epochs};
 use aedile_state::{NodeId, ObjectId, Registry, State, Stream, StreamId, StreamState};
-use aedile_storage::internal::{Layout, clock, wal_prefix};
-use aedile_storage::{StorageError, Store};
+use aedile_storage::source::Layout;
+use aedile_storage::{StorageError, Store, wal_prefix};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::boundary::{Boundary, Owner};
@@ -113,7 +113,7 @@ pub(crate) async fn compare_wal(
     }
     let mut defects = Vec::new();
     for log in logs.iter().filter(|log| !log.defects.is_empty()) {
-        clock(wal).sleep(SETTLING_TIME).await;
+        wal.clock().sleep(SETTLING_TIME).await;
         let store = stores.get(&log.node).unwrap_or(wal);
         defects.extend(log.lasting_defect(store, limit, state).await?);
     }
@@ -121,7 +121,7 @@ pub(crate) async fn compare_wal(
     let mut at_risk = streams_at_risk(&logs, &uploads, state);
     for delay in [Duration::ZERO, SETTLING_TIME] {
         if !at_risk.is_empty() {
-            clock(data).sleep(delay).await;
+            data.clock().sleep(delay).await;
             let remaining = streams_at_risk(&logs, &uploads, &reader.view().await?.state);
             at_risk.retain(|stream, _| remaining.contains_key(stream));
         }

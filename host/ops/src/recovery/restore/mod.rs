@@ -40,11 +40,10 @@ mod write;
 use std::collections::BTreeMap;
 
 use aedile_log::Reader;
-use aedile_runtime::Builtin;
-use aedile_runtime::internal::{Lineage, REHEARSAL, nonce};
-use aedile_state::internal::{Mode, contradiction};
-use aedile_state::{Dialect, NodeId};
-use aedile_storage::{Store, StoreOptions, internal as storage};
+use aedile_runtime::archive::{Lineage, REHEARSAL};
+use aedile_runtime::{Builtin, nonce};
+use aedile_state::{Dialect, Mode, NodeId, contradiction};
+use aedile_storage::{Store, StoreOptions};
 use futures_util::future::BoxFuture;
 
 use self::base::{Histories, Refusal};
@@ -72,7 +71,6 @@ const READS_WHILE_RUNNING: usize = 3;
 
 /// The result of [`restore_or_diagnose`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Diagnosed {
     /// The request that the report is for.
     pub request: Restore,
@@ -360,9 +358,7 @@ impl Planner<'_> {
         // A running cluster is ahead of the view that was read before the store.
         let mut current = state.cloned();
         if let Some(database) = database.filter(|database| database.running.is_some()) {
-            let state = aedile_log::internal::view_before_hole(database.reader)
-                .await?
-                .state;
+            let state = database.reader.view_before_hole().await?.state;
             let is_rival = !evidence.origin.rivals.is_empty();
             if !is_rival && contradiction(evidence.newest().0, &state).is_none() {
                 evidence.origin.successor = Some(Successor {
@@ -373,7 +369,7 @@ impl Planner<'_> {
             }
             current = Some(state);
         }
-        let clock = storage::clock(self.data);
+        let clock = self.data.clock();
         let context = Context {
             bucket: self.data.uri().bucket(),
             now: clock.unix().0,

@@ -1,8 +1,7 @@
 //! Keeps a restore from mixing two standalone clusters, or two databases of one.
 
-use aedile_runtime::internal::{CheckDepth, Refusal, RefusalKind, is_store_in_use, running_rival};
-use aedile_state::State;
-use aedile_state::internal::{Mode, STANDALONE_KEY};
+use aedile_runtime::admission::{CheckDepth, Refusal, RefusalKind, is_store_in_use, running_rival};
+use aedile_state::{Mode, STANDALONE_KEY, State};
 use aedile_storage::Store;
 
 use super::base::Origin;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aedile_runtime::control;
-use aedile_runtime::internal::{Versions, state_version};
+use aedile_runtime::control::{Versions, state_version};
 use aedile_state::State;
 use serde::Serialize;
 
@@ -13,7 +13,6 @@ use crate::change::version_settings::VersionSettings;
 
 /// A plugin whose deployment differs between the current state and the restored one.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct PluginChange {
     /// Its name.
     pub plugin: String,
@@ -28,7 +27,6 @@ pub struct PluginChange {
 /// What becomes of a deployment. Without one, a built-in plugin follows the nodes' configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum PluginChangeKind {
     /// Only the restored state has it.
     Added,

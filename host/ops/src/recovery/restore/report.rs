@@ -10,7 +10,6 @@ use crate::recovery::Offsets;
 /// A request to restore a database. The default previews the newest state. Times are Unix
 /// milliseconds.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Restore {
     /// Write the database. Otherwise only report the result.
     pub write: bool,
@@ -42,7 +41,6 @@ impl Restore {
 
 /// The result of a restore or of its preview.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestoreReport {
     /// Whether the database was written.
     pub outcome: RestoreOutcome,
@@ -120,7 +118,6 @@ impl RestoreReport {
 /// The situation that a restore has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Diagnosis {
     /// The database has everything that the archive and the store show.
     Current,
@@ -137,7 +134,6 @@ pub enum Diagnosis {
 /// What an operator must allow, besides writing the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Consent {
     /// [`Restore::copy_records`]: the restore writes to the store, but drops no record.
     CopyRecords,
@@ -148,7 +144,6 @@ pub enum Consent {
 /// Whether a restore wrote the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RestoreOutcome {
     /// Nothing was written.
     Preview,
@@ -161,10 +156,8 @@ pub enum RestoreOutcome {
 /// The state from which a restore starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "source", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Base {
     /// A chain of the archive.
-    #[non_exhaustive]
     Archive {
         /// The chain's name.
         chain: String,
@@ -174,7 +167,6 @@ pub enum Base {
         time: i64,
     },
     /// The database, because the archive has nothing newer.
-    #[non_exhaustive]
     Database {
         /// Its last row.
         index: u64,
@@ -185,7 +177,6 @@ pub enum Base {
 
 /// A stream after the restore.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestoredStream {
     /// The stream's id.
     pub id: u64,
@@ -204,7 +195,6 @@ pub struct RestoredStream {
 
 /// A stored object that the restored catalog does not use.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct LeftOut {
     /// The object's id.
     pub id: u64,

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use aedile_log::internal::StoredLog;
-use aedile_runtime::internal::{Chain, generation};
-use aedile_state::internal::is_deleted;
-use aedile_state::{Registry, State, Stream};
+use aedile_log::StoredLog;
+use aedile_runtime::archive::{Chain, generation};
+use aedile_state::{Registry, State, Stream, is_deleted};
 use aedile_storage::Store;
 
 use crate::Error;

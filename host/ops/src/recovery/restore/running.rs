@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_log::internal::view_before_hole;
 use aedile_log::{LogError, Reader, View};
 use aedile_runtime::LeaseStatus;
 
@@ -44,7 +43,7 @@ impl<'a> Database<'a> {
             }
             _ => return Ok(None),
         };
-        let view = match view_before_hole(reader).await {
+        let view = match reader.view_before_hole().await {
             Err(LogError::MissingTable { .. }) => return Ok(None),
             view => view?,
         };

@@ -1,7 +1,7 @@
 //! The copies of log objects that a restore has set aside. They stand in for noncurrent versions.
 
+use aedile_storage::ARCHIVE_PREFIX;
 use aedile_storage::Stored;
-use aedile_storage::internal::ARCHIVE_PREFIX;
 
 use super::versions::Version;
 

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_state::internal::is_deleted;
-use aedile_state::{ObjectId, State, StreamId};
-use aedile_storage::internal::Layout;
+use aedile_state::{ObjectId, State, StreamId, is_deleted};
+use aedile_storage::source::Layout;
 
 use super::inventory::Differences;
 use crate::recovery::offsets::cover;

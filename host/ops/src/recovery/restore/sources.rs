@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::internal::RecordPosition;
+use aedile_runtime::archive::RecordPosition;
 use aedile_state::{NodeId, ObjectId, State, StreamId};
-use aedile_storage::internal::{IndexEntry, Layout, Source};
-use aedile_storage::{KeyKind, key_kind};
+use aedile_storage::source::{Layout, Source};
+use aedile_storage::{IndexEntry, KeyKind, key_kind};
 
 use super::boundary::{Boundary, Owner};
 use super::inventory::{Differences, Inventory, Object};

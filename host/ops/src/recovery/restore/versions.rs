@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aedile_state::ObjectId;
-use aedile_storage::internal::{Source, read};
+use aedile_storage::source::{Source, read};
 use aedile_storage::{KeyKind, Leftover, LeftoverKind, StorageError, Store, Stored, key_kind};
 
 use super::boundary::Write;

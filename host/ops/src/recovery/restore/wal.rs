@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::internal::RecordPosition;
+use aedile_runtime::archive::RecordPosition;
 use aedile_state::{NodeId, State};
-use aedile_storage::internal::read;
-use aedile_storage::internal::wal::{self, HEADER_BYTES, split_header};
+use aedile_storage::source::read;
+use aedile_storage::wal::{self, HEADER_BYTES, split_header};
 use aedile_storage::{KeyKind, StorageError, Store, key_kind};
 use futures_util::{StreamExt as _, stream};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use aedile_log::internal::{replace_log, rows_of_reader};
-use aedile_runtime::internal::{self as archive, Chain, Header, Lineage};
-use aedile_state::internal::Mode;
-use aedile_state::{ObjectId, ObjectKind, ObjectRef, Range, Ranges, State};
-use aedile_storage::{Store, internal as storage};
+use aedile_log::replace_log;
+use aedile_runtime::archive;
+use aedile_runtime::archive::{Chain, Header, Lineage};
+use aedile_state::{Mode, ObjectId, ObjectKind, ObjectRef, Range, Ranges, State};
+use aedile_storage::{FileKey, Store, source};
 use bytes::Bytes;
 
 use super::evidence::Evidence;
@@ -29,7 +29,7 @@ pub(super) async fn upload(
     plan: &mut Plan,
     progress: &Progress,
 ) -> Result<(), Error> {
-    let now = storage::clock(stores.data).unix().0;
+    let now = stores.data.clock().unix().0;
     let first = plan.report.next_object_id - plan.report.objects_written;
     let mut id = first;
     for (stream, objects) in &plan.uploads {
@@ -88,7 +88,7 @@ pub(super) async fn save_wal(
             "saving the write-ahead log: {at} of {}",
             evidence.set_aside.wal.len()
         ));
-        if let Some(bytes) = storage::read(stores.of(&source.key), source, 0..source.size).await? {
+        if let Some(bytes) = source::read(stores.of(&source.key), source, 0..source.size).await? {
             save(stores.data, &saved_log::name(&source.key, *written), bytes).await?;
         }
     }
@@ -175,7 +175,7 @@ pub(super) async fn replace_database(
     let snapshot = (index, plan.repair.state().encode_snapshot());
     if let Some(path) = cluster.url.path() {
         let is_standalone = !Mode::of(plan.repair.state()).has_streams();
-        aedile_storage::internal::prepare_database(path, is_standalone);
+        aedile_storage::prepare_database(path, is_standalone);
     }
     if !replace_log(&cluster.url, last, snapshot, &cluster.clock).await? {
         return Err(Error::Precondition(
@@ -199,8 +199,8 @@ async fn save_database(
         reader, view, last, ..
     } = database;
     let (chain, key) = save_state(store, REPLACED, number, (&view.state, view.index)).await?;
-    let clock = storage::clock(store);
-    let rows = rows_of_reader(reader, view.index + 1, *last).await?;
+    let clock = store.clock();
+    let rows = reader.rows(view.index + 1, *last).await?;
     for rows in rows.chunk_by(|(one, _), (next, _)| one + 1 == *next) {
         let header = Header::new(
             &view.state,
@@ -210,7 +210,7 @@ async fn save_database(
         );
         let file = archive::encode(&header, rows.iter().map(|(_, row)| row));
         let file = file.map_err(|error| Error::Backend(error.into()))?;
-        let name = chain.name_for(&header, archive::nonce(clock));
+        let name = chain.name_for(&header, aedile_runtime::nonce(clock));
         save(store, &format!("{REPLACED}{name}"), file.into()).await?;
     }
     Ok(key)
@@ -223,19 +223,19 @@ async fn save_state(
     number: u64,
     (state, index): (&State, u64),
 ) -> Result<(Chain, String), Error> {
-    let clock = storage::clock(store);
+    let clock = store.clock();
     let header = Header::new(state, 0, index, clock.unix().0);
     let file =
         archive::encode_snapshot(&header, state).map_err(|error| Error::Backend(error.into()))?;
-    let nonce = archive::nonce(clock);
+    let nonce = aedile_runtime::nonce(clock);
     let chain = Chain::new(number, header.generation, nonce);
     let name = format!("{folder}{}", chain.name_for(&header, nonce));
     Ok((chain, save(store, &name, file.into()).await?))
 }
 
 async fn save(store: &Store, name: &str, bytes: Bytes) -> Result<String, Error> {
-    let failed = |error| storage::storage_error(store, error);
-    let key = storage::archive_key(name).map_err(failed)?;
+    let failed = |error| source::storage_error(store, error);
+    let key = FileKey::archive(name).map_err(failed)?;
     store
         .put_file(&key, bytes, &|| Some(Duration::MAX))
         .await

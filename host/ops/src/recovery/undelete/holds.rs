@@ -2,8 +2,8 @@
 
 use aedile_clock::SharedClock;
 use aedile_log::Log;
+use aedile_runtime::control::UNDELETE_HOLDER;
 use aedile_runtime::hold::{self, Hold, Target};
-use aedile_runtime::internal::UNDELETE_HOLDER;
 
 use crate::Error;
 use crate::recovery::history::Deletion;

@@ -8,7 +8,6 @@ use crate::recovery::Offsets;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Undelete {
     /// Its name, for the latest deletion, or the id of one of its streams, as in `stream:7`.
     pub name: String,
@@ -42,7 +41,6 @@ impl Undelete {
 /// The deleted streams that the archive and the log know.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct DeletedStreams {
     /// The latest deletions, newest first.
     pub streams: Vec<DeletedStream>,
@@ -55,7 +53,6 @@ pub struct DeletedStreams {
 /// A deleted stream or topic.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct DeletedStream {
     /// The name that it had.
     pub name: String,
@@ -84,7 +81,6 @@ pub struct DeletedStream {
 /// One deleted stream of a name.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct DeletedPartition {
     /// The partition's index.
     pub partition: u32,
@@ -101,7 +97,6 @@ pub struct DeletedPartition {
 /// The result of an undelete or of its preview.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct UndeleteReport {
     /// Whether the stream was restored.
     #[cfg_attr(feature = "openapi", schema(inline))]
@@ -120,7 +115,6 @@ pub struct UndeleteReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum UndeleteOutcome {
     /// Nothing was written.
     Preview,

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use aedile_runtime::internal::{Lineage, RecordedParts, recorded_parts};
+use aedile_runtime::archive::Lineage;
+use aedile_runtime::guard::{RecordedParts, recorded_parts};
 use aedile_state::{ObjectId, ObjectRef, State, StreamId, is_composite};
-use aedile_storage::internal::{IndexEntry, Layout, Source, layout};
-use aedile_storage::{LeftoverKind, Listing, StorageError, Store, object_key};
+use aedile_storage::source::{Layout, Source, layout};
+use aedile_storage::{IndexEntry, LeftoverKind, Listing, StorageError, Store, object_key};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::recovery::blocks::Block;

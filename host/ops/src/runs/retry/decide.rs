@@ -1,11 +1,10 @@
 //! Decides whether a run may be retried, and what to warn of. It has no clock or I/O.
 
 use aedile_log::RunRecord;
-use aedile_runtime::control::{RequestedRun, RunState};
-use aedile_runtime::internal::{
-    Declared, Doubt, Items, RetriedRun, RunDetail, RunOrigin, RunOutcome, RunTrigger, UnsettledRun,
+use aedile_runtime::control::{
+    Declared, Doubt, RequestedRun, RetriedRun, RunOrigin, RunState, UnsettledRun,
 };
-use aedile_runtime::runs;
+use aedile_runtime::{Items, RunDetail, RunOutcome, RunTrigger, runs};
 
 use crate::format;
 

@@ -7,9 +7,9 @@ pub(crate) mod notices;
 pub(crate) mod report;
 
 use aedile_log::Reader;
-use aedile_runtime::internal::{ArchiveError, CheckDepth, Refusal, RefusalKind, check_admission};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_runtime::admission::{CheckDepth, Refusal, RefusalKind, check_admission};
+use aedile_runtime::archive::ArchiveError;
+use aedile_state::{Mode, State};
 use aedile_storage::Store;
 
 use crate::connection::with_reader;

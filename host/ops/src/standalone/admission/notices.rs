@@ -2,12 +2,12 @@
 
 use aedile_log::Log;
 use aedile_log::LogError;
-use aedile_runtime::internal::{
-    BACKUP_GRANT, ClusterPlugin, Refusal, RefusalKind, cluster_plugins, is_pending,
-};
+use aedile_runtime::admission::{Refusal, RefusalKind};
+use aedile_runtime::archive::is_pending;
+use aedile_runtime::control::{ClusterPlugin, cluster_plugins};
+use aedile_runtime::scheduler::BACKUP_GRANT;
 use aedile_runtime::{PluginState, control};
-use aedile_state::State;
-use aedile_state::internal::Mode;
+use aedile_state::{Mode, State};
 
 use super::report::known_refusal;
 use crate::connection::with_reader;

@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::internal::{
-    Admission, CheckDepth, Heartbeat, Refusal, RefusalKind, UNVERIFIED_ADDRESS, check_admission,
-    confirmed_at, is_pending, noted_refusal,
+use aedile_runtime::admission::{
+    Admission, CheckDepth, Refusal, RefusalKind, check_admission, noted_refusal,
 };
-use aedile_runtime::{LeaseStatus, Role};
-use aedile_state::State;
-use aedile_state::internal::Mode;
-use aedile_storage::internal::{CLUSTER_ID_KEY, own_key};
-use aedile_storage::{FileError, Store};
+use aedile_runtime::archive::is_pending;
+use aedile_runtime::{Heartbeat, LeaseStatus, Role, UNVERIFIED_ADDRESS, confirmed_at};
+use aedile_state::{Mode, State};
+use aedile_storage::{CLUSTER_ID_KEY, FileError, FileKey, Store};
 
 use crate::Cluster;
 use crate::change::rollout::live;
@@ -109,7 +107,7 @@ async fn reach(cluster: &Cluster) -> Option<Store> {
         }
         None => cluster.store().ok()?,
     };
-    match store.file_size(&own_key(CLUSTER_ID_KEY).ok()?).await {
+    match store.file_size(&FileKey::own(CLUSTER_ID_KEY).ok()?).await {
         Err(FileError::Storage(error)) if error.is_temporary() => None,
         _ => Some(store),
     }

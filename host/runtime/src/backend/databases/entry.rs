@@ -19,7 +19,6 @@ const CENTURY: Duration = Duration::from_hours(876_600);
 ///
 /// Errors quote no value, because any may be a URL by mistake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DatabaseEntry {
     pub(super) name: String,
     pub(super) url: Source,

@@ -36,7 +36,6 @@ use crate::control::pattern::PluginPattern;
 /// # }
 /// ```
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DatabaseAccess {
     by_name: Arc<Mutex<BTreeMap<String, Listed>>>,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, Workers};
 use aedile_engine::wit::{CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Response};
 use aedile_state::State;
-use aedile_storage::internal::with_certificate_remedy;
+use aedile_storage::with_certificate_remedy;
 use reqwest::header::{self, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 

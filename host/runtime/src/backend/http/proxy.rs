@@ -19,7 +19,6 @@ const FOR_EXCEPTIONS: [&str; 2] = ["no_proxy", "NO_PROXY"];
 
 /// How plugins reach their origins. By default they connect directly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HttpProxy {
     http: Option<Server>,
     https: Option<Server>,

@@ -1,6 +1,6 @@
 //! Reads secret headers and URLs, and masks them in responses.
 
-use aedile_engine::internal::overwrite_secrets;
+use aedile_engine::overwrite_secrets;
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 

@@ -12,7 +12,6 @@ use crate::model::error::RuntimeError;
 ///
 /// Errors quote no value, because any may be the secret by mistake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SecretEntry {
     pub(super) name: String,
     pub(super) source: Source,

@@ -35,7 +35,6 @@ const RECENT_VALUES: usize = 4;
 /// # }
 /// ```
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SecretAccess {
     by_name: Arc<Mutex<BTreeMap<String, ListedSecret>>>,
 }

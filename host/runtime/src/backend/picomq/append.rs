@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aedile_engine::wit::{AppendError, CallError, ErrorKind, NewRecord};
 use aedile_state::State;
-use aedile_state::internal::names::has_envelopes;
+use aedile_state::names::has_envelopes;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

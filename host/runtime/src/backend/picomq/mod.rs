@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aedile_engine::wit::{CallError, ErrorKind};
 use aedile_state::State;
-use aedile_storage::internal::with_certificate_remedy;
+use aedile_storage::with_certificate_remedy;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
 use reqwest::{Certificate, Client, Method, Response, StatusCode, Url};
 

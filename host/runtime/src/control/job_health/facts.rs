@@ -24,7 +24,6 @@ const ITEMS_FAILED: &str = "items-failed";
 /// How a run, or its latest attempt, ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct RunResult {
     /// When it started, in Unix milliseconds by the database clock.
     pub started: i64,
@@ -44,7 +43,6 @@ pub struct RunResult {
 /// A job's latest attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Attempt {
     /// How it ended.
     #[serde(flatten)]

@@ -32,7 +32,6 @@ pub(crate) const ALERT_DELAY: Duration = Duration::from_secs(300);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum HealthState {
     /// Its latest attempt did not succeed.
     Failing,
@@ -70,7 +69,6 @@ impl HealthState {
 /// A job's health. Times are Unix milliseconds by the database clock.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct JobHealth {
     /// The job's name.
     pub plugin: String,

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::NodeRecord;
-use aedile_log::internal::HealthRow;
+use aedile_log::{HealthRow, NodeRecord};
 use aedile_state::State;
 use serde::Deserialize as _;
 
@@ -26,7 +25,6 @@ use crate::model::trigger::Items;
 
 /// The facts of all jobs, as far as a node or a command has them.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct KnownFacts {
     pub(crate) by_job: BTreeMap<String, Arc<Facts>>,
     /// The jobs that this process leads, and so knows best.
@@ -246,7 +244,7 @@ fn describe(schedule: &Schedule) -> String {
 }
 
 impl Facts {
-    /// Takes what a heartbeat shows, because its node is of an earlier release or the table is unusable.
+    /// Takes what a heartbeat shows, because the table is unusable.
     fn follow_heartbeat(&mut self, leader: &ClusterPlugin) {
         let status = &leader.status;
         if let Some(last) = status.last.as_ref().filter(|last| Some(last.started) > self.active_at)

@@ -11,7 +11,6 @@ use crate::model::status::LeaseStatus;
 
 /// What PicoMQ's lease row gates, and therefore whether Aedile may hold it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LeasePolicy {
     /// Work that Aedile does too. Both elect on `meta_lease`.
     Shared,
@@ -113,7 +112,6 @@ pub(crate) fn require_confirmed(state: &State) -> Result<(), String> {
 /// A cluster's dialect and how well it is established.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct DialectStatus {
     /// The dialect in use; `None` for an empty log without a configured one.
     #[cfg_attr(feature = "openapi", schema(required))]

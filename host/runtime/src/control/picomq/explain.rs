@@ -234,7 +234,3 @@ fn answer(found: &Explained, unissued: bool) -> String {
     };
     text.to_owned()
 }
-
-// Released names.
-#[doc(no_inline)]
-pub use self::ObjectHistory as Told;

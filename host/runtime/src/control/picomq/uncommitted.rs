@@ -102,11 +102,6 @@ async fn judge(
                 permanent: false,
             }));
         }
-        other => {
-            return Ok(IndexVerdict::Unread(format!(
-                "unknown kind of index: {other:?}"
-            )));
-        }
     };
     let mut verdict = IndexVerdict::Expendable;
     for (stream, block) in blocks {

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use aedile_clock::UnixMillis;
-use aedile_log::internal::record_runs;
-use aedile_log::{Answer, Log, LogError};
+use aedile_log::{Answer, Log, LogError, record_runs};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
 

@@ -5,8 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use aedile_clock::UnixMillis;
-use aedile_log::RunRecord;
-use aedile_log::internal::OF_REQUEST;
+use aedile_log::{OF_REQUEST, RunRecord};
 use aedile_state::State;
 
 use super::{RequestedRun, queue};

@@ -3,8 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use aedile_log::internal::{Condition, HistoryQuery, RowKind, RunHistory};
-use aedile_log::{Log, LogError, Reader, RunRecord};
+use aedile_log::{Condition, HistoryQuery, Log, LogError, Reader, RowKind, RunHistory, RunRecord};
 use aedile_state::State;
 
 use super::history::Outcomes;

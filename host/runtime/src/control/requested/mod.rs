@@ -34,7 +34,6 @@ use crate::model::runs::Run;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RunState {
     /// It has yet to start, or to resume.
     Waiting,
@@ -75,7 +74,6 @@ impl RunState {
 /// A run that an operator requested. Times are Unix milliseconds by the database clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct RequestedRun {
     /// The plugin's name, a hyphen and 16 hexadecimal digits.
     pub id: String,

@@ -51,7 +51,6 @@ pub(crate) struct StoredRequest {
 
 /// The run that a retry repeats. Times are Unix milliseconds by the database clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RetriedRun {
     /// The id that its ticks can read.
     pub id: String,

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use aedile_log::internal::Rows;
-use aedile_log::{LogError, Reader, RunRecord, View};
+use aedile_log::{LogError, Reader, Rows, RunRecord, View};
 use aedile_state::{ObjectId, State};
-use aedile_storage::TRIAL_IDS;
-use aedile_storage::{Store, Stored};
+use aedile_storage::{Store, Stored, TRIAL_IDS};
 use async_trait::async_trait;
 
 use super::StoreVerdict;

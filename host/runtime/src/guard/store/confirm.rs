@@ -30,7 +30,6 @@ const CATCH_UP: Duration = Duration::from_secs(30);
 
 /// A request to confirm a store.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ConfirmStore {
     /// Who confirms it.
     pub who: String,
@@ -43,7 +42,6 @@ pub struct ConfirmStore {
 
 /// What a confirmation accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct StoreConfirmation {
     /// The addresses that are now recorded for the store.
     pub locations: Vec<String>,

@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aedile_state::internal::Mode;
-use aedile_state::{ObjectId, Operation, State, is_composite};
-use aedile_storage::TRIAL_IDS;
-use aedile_storage::{Composite, StorageError, Store, Stored};
+use aedile_state::{Mode, ObjectId, Operation, State, is_composite};
+use aedile_storage::{Composite, StorageError, Store, Stored, TRIAL_IDS};
 
 use super::verdict::{Evidence, Finding, OLDEST, Recorded, judge_store};
 use crate::admission::id::{Pairing, StoreId};

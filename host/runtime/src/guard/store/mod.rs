@@ -19,7 +19,7 @@ mod verdict;
 mod verdict_tests;
 
 use aedile_log::{Log, Reader, View};
-use aedile_state::internal::Mode;
+use aedile_state::Mode;
 use aedile_storage::Store;
 use futures_util::future::BoxFuture;
 
@@ -39,7 +39,6 @@ use crate::model::options::RuntimeOptions;
 
 /// Whether a store belongs to a database. Each text names the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoreVerdict {
     /// The store belongs to the database.
     Verified(String),

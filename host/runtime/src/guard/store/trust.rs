@@ -4,8 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant, watch};
-use aedile_state::internal::Mode;
-use aedile_state::{Command, ObjectId, State};
+use aedile_state::{Command, Mode, ObjectId, State};
 use tokio::sync::OnceCell;
 
 use super::StoreVerdict;

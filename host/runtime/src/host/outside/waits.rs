@@ -3,7 +3,7 @@
 use std::sync::{Mutex, OnceLock};
 
 use aedile_database::Turn;
-use aedile_engine::internal::WaitedTime;
+use aedile_engine::WaitedTime;
 use tokio_util::sync::CancellationToken;
 
 use crate::model::lock;

@@ -44,7 +44,6 @@ fn field(value: Value) -> SqlValue {
         Value::DateTime(value) => SqlValue::DateTime(value),
         Value::Instant(value) => SqlValue::Instant(value),
         Value::Json(value) => SqlValue::Json(value),
-        _ => unreachable!("a released WIT variant gets no further case"),
     }
 }
 
@@ -91,7 +90,7 @@ pub(super) fn error(error: Error) -> SqlError {
             ErrorKind::Conflict => SqlErrorKind::Conflict,
             ErrorKind::Timeout => SqlErrorKind::Timeout,
             ErrorKind::Unavailable => SqlErrorKind::Unavailable,
-            _ => SqlErrorKind::OutcomeUnknown,
+            ErrorKind::OutcomeUnknown => SqlErrorKind::OutcomeUnknown,
         },
         message: error.message,
         sqlstate: error.sqlstate,

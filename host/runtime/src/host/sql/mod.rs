@@ -137,12 +137,6 @@ impl Sql {
             SqlCall::Commit(stored) => Call::Commit(stored),
             SqlCall::Rollback => Call::Rollback,
             SqlCall::Autocommit(text, values) => Call::Autocommit(convert::statement(text, values)),
-            other => {
-                return Err(Fatal::Failed(format!(
-                    "`{}` is not served",
-                    other.function()
-                )));
-            }
         };
         if call != Call::Rollback {
             // The plugin has gone on after any earlier wait.

@@ -4,7 +4,6 @@ use aedile_clock::UnixMillis;
 use aedile_engine::value;
 use chrono::{DateTime, NaiveDateTime, TimeDelta};
 
-use super::released_zones;
 use super::zones::Zone;
 
 /// A cron expression and its time zone.
@@ -100,9 +99,9 @@ impl Cron {
         self.zone.offset_at(time)
     }
 
-    /// The offset that releases up to 0.1.3 used at `time`, in seconds.
-    pub(crate) fn released_offset_at(&self, time: UnixMillis) -> i32 {
-        released_zones::offset_at(self.zone.name, time).unwrap_or_else(|| self.offset_at(time))
+    /// The name of its zone, as written.
+    pub(crate) fn zone_name(&self) -> &str {
+        self.zone.name
     }
 
     /// The time up to which no run is owed, if the runs up to `done` were completed under rules
@@ -315,32 +314,6 @@ mod tests {
             ("0 3 * * WED WET", "cron 0 3 * * WED WET"),
         ] {
             assert_eq!(Timetable::Cron(Cron::parse(text).unwrap()).text(), stored);
-        }
-    }
-
-    #[test]
-    fn corrected_rules_neither_repeat_nor_skip_a_run() {
-        let at = |time: &str| {
-            let time = DateTime::parse_from_rfc3339(&format!("2026-{time}:00Z"));
-            UnixMillis(time.unwrap().timestamp_millis())
-        };
-        for (text, done, next) in [
-            ("0 9 * * * Africa/Casablanca", "12-01T08:00", "12-02T09:00"),
-            ("0 9 * * * Africa/Casablanca", "03-01T09:00", "03-02T09:00"),
-            ("0 */6 * * * Africa/El_Aaiun", "12-01T05:00", "12-01T12:00"),
-            ("0 * * * * Africa/Casablanca", "12-01T08:00", "12-01T09:00"),
-            ("0 9 * * * America/Vancouver", "12-01T17:00", "12-02T16:00"),
-            ("0 9,10 * * * Canada/Pacific", "12-01T17:00", "12-01T17:00"),
-            ("*/5 * * * * Canada/Pacific", "12-01T17:00", "12-01T17:05"),
-            ("0 9,10 * * * Canada/Mountain", "12-01T16:00", "12-01T16:00"),
-            ("0 9,10 * * * Canada/Central", "12-01T15:00", "12-01T15:00"),
-            ("0 9,10 * * * America/Havana", "12-01T14:00", "12-01T14:00"),
-            ("30 2 * * * Europe/Chisinau", "03-29T00:00", "03-29T23:30"),
-            ("0 9 * * * Europe/Berlin", "12-01T08:00", "12-02T08:00"),
-        ] {
-            let cron = Cron::parse(text).unwrap();
-            let done = cron.carried_over(at(done), cron.released_offset_at(at(done)));
-            assert_eq!(cron.after(done), Some(at(next)), "{text}");
         }
     }
 

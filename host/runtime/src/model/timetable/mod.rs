@@ -3,7 +3,6 @@
 mod cron;
 mod fields;
 mod recurrence;
-mod released_zones;
 mod warnings;
 mod zones;
 
@@ -12,8 +11,8 @@ use std::time::Duration;
 pub(crate) use cron::Cron;
 pub use cron::{check_cron, cron_local_time, cron_zone, describe_cron, next_cron_runs};
 pub use recurrence::Recurrence;
-pub(crate) use released_zones::RELEASED_ZONE_RULES;
 pub use warnings::cron_warning;
+pub(crate) use zones::Zone;
 pub use zones::zone_rules;
 
 use crate::model::entropy::Entropy;

@@ -9,7 +9,6 @@ use super::{describe_cron, next_cron_runs};
 
 /// A schedule that has times of its own.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Recurrence<'a> {
     /// At an interval.
     Every(Duration),

@@ -9,8 +9,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, watch};
 use aedile_engine::Engine;
 use aedile_lease::{Freezer, Keeper};
-use aedile_log::Log;
-use aedile_log::internal::{SnapshotRole, snapshot_control, survive_losses};
+use aedile_log::{Log, SnapshotRole, survive_losses};
 use aedile_storage::Store;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinHandle;
@@ -66,27 +65,8 @@ impl Runtime {
     /// # Errors
     /// An option is invalid, a built-in plugin fails to load, or the plugin directory is
     /// unreadable. `parts` are closed on failure.
-    pub async fn start(
-        options: RuntimeOptions,
-        parts: Parts,
-    ) -> Result<RuntimeHandle, RuntimeError> {
-        Self::start_with(options, parts, Services::default()).await
-    }
-
-    /// [`Runtime::start`] with outside services.
-    ///
-    /// # Errors
-    /// As [`Runtime::start`].
-    pub async fn start_with(
-        options: RuntimeOptions,
-        parts: Parts,
-        services: Services,
-    ) -> Result<RuntimeHandle, RuntimeError> {
-        Self::start_with_boxed(options, parts, services).await
-    }
-
     #[inline(never)]
-    fn start_with_boxed(
+    pub fn start(
         options: RuntimeOptions,
         parts: Parts,
         services: Services,
@@ -175,20 +155,6 @@ impl Runtime {
     ///
     /// # Errors
     /// The lease was not acquired in time or was lost, or an adapter failed.
-    pub async fn run_until_idle(
-        options: RuntimeOptions,
-        parts: Parts,
-        wait: Option<Duration>,
-        stop: CancellationToken,
-    ) -> Result<Outcome, RuntimeError> {
-        let pass = Self::run_until_idle_with(options, parts, Services::default(), wait, stop);
-        Ok(pass.await?.report)
-    }
-
-    /// [`Runtime::run_until_idle`] with outside services. Also reports the storage reclaimed.
-    ///
-    /// # Errors
-    /// As [`Runtime::run_until_idle`].
     pub async fn run_until_idle_with(
         options: RuntimeOptions,
         parts: Parts,
@@ -247,7 +213,7 @@ async fn open(
     lifetime: Lifetime,
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
-    snapshot_control(&parts.log).set_role(SnapshotRole::Standby);
+    parts.log.snapshots().set_role(SnapshotRole::Standby);
     let state = parts.log.view().state.clone();
     if parts.keeper.options().take_over {
         LeasePolicy::of(state.dialect()).check_take_over()?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_engine::internal::has_effects;
+use aedile_engine::has_effects;
 use aedile_state::Command;
 
 use crate::backend::{Effects, fingerprint};

@@ -14,8 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use aedile_clock::{BootInstant, SharedClock};
-use aedile_state::State;
-use aedile_state::internal::{KeyWatch, Mode};
+use aedile_state::{KeyWatch, Mode, State};
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinError, JoinSet};
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
 use aedile_lease::Authority;
-use aedile_log::RunRecord;
-use aedile_log::internal::HealthRow;
+use aedile_log::{HealthRow, RunRecord};
 use aedile_state::State;
 
 use crate::control::job_health::facts::{Event, Facts, Urgency};

@@ -5,8 +5,7 @@ use std::convert::Infallible;
 use std::mem::take;
 use std::time::Duration;
 
-use aedile_log::LogError;
-use aedile_log::internal::{HealthRow, HealthRows, HealthTable, RowKind, RunHistory};
+use aedile_log::{HealthRow, HealthRows, HealthTable, LogError, RowKind, RunHistory};
 
 use super::entry::CachedFacts;
 use super::{HealthCache, MAX_FAILURES};

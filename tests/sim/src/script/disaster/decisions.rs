@@ -66,8 +66,20 @@ impl Scenario {
     }
 
     fn request(&mut self) -> String {
-        let request =
-            async |cluster| runs::request(&cluster, PLUGIN, &author(), Duration::ZERO).await;
+        let request = async |cluster| {
+            runs::follow_request(
+                &cluster,
+                runs::RunTarget::New {
+                    plugin: PLUGIN,
+                    input: None,
+                    author: &author(),
+                    force: false,
+                },
+                Duration::ZERO,
+                &|_| {},
+            )
+            .await
+        };
         self.command(request).expect("a request").request.id
     }
 
@@ -139,7 +151,9 @@ impl Scenario {
     }
 
     fn assert_succeeds(&mut self, id: String) {
-        let ended = self.command(async move |cluster| runs::wait(&cluster, &id, WAIT).await);
+        let ended = self.command(async move |cluster| {
+            runs::follow_request(&cluster, runs::RunTarget::Existing(&id), WAIT, &|_| {}).await
+        });
         let request = ended.expect("a run").request;
         assert_eq!(request.state, RunState::Succeeded, "R2: {request:?}");
     }

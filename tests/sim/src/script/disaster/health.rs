@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_ops::recovery::internal::backup_status;
-use aedile_ops::recovery::{BackupStatus, Progress};
+use aedile_ops::recovery::{BackupStatus, Progress, backup_status};
 use aedile_runtime::hold::{Hold, Target, holds};
 use aedile_state::Command;
 use aedile_storage::object_key;

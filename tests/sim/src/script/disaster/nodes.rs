@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aedile_state::internal::names;
 use aedile_state::{
     Action, Command, Entry, NodeId, ObjectId, ObjectKind, ObjectRef, Operation, Registry, State,
-    Stream, StreamId, StreamState, codec,
+    Stream, StreamId, StreamState, codec, names,
 };
 use aedile_storage::object_key;
 use aedile_tests_s3::Versioned;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use aedile_ops::Error;
-use aedile_ops::recovery::internal::restore_or_diagnose;
-use aedile_ops::recovery::{Consent, Diagnosis, Progress, Restore, RestoreOutcome, RestoreReport};
+use aedile_ops::recovery::{
+    Consent, Diagnosis, Progress, Restore, RestoreOutcome, RestoreReport, restore_or_diagnose,
+};
 
 use super::Scenario;
 use super::ledger::{self, Loss};

@@ -1,6 +1,6 @@
 //! Asks about the runs that the new revisions would hold, and says what has become of them.
 
-use aedile_ops::internal::{JobOutcome, JobsPlan};
+use aedile_ops::jobs::{JobOutcome, JobsPlan};
 
 use crate::commands;
 use crate::commands::control::render;

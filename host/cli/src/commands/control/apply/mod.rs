@@ -10,12 +10,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aedile_engine::Engine;
-use aedile_ops::internal::{
-    ApplyOptions, CheckedFile, Connection, Ending, JobsFile, JobsPlan, Mistake, Modules, Progress,
-    WaitFor,
+use aedile_ops::jobs::{
+    ApplyOptions, CheckedFile, Ending, JobsFile, JobsPlan, Mistake, Modules, Progress, WaitFor,
 };
 use aedile_ops::rollout::Rollout;
-use aedile_ops::{Author, ErrorKind, describe, format};
+use aedile_ops::{Author, Connection, ErrorKind, describe, format};
 use clap::ArgMatches;
 
 use super::flags::{self, locate};

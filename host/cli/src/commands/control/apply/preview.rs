@@ -1,7 +1,7 @@
 //! Prints what applying a jobs file would do.
 
 use aedile_clock::UnixMillis;
-use aedile_ops::internal::{Job, JobOutcome, JobsPlan};
+use aedile_ops::jobs::{Job, JobOutcome, JobsPlan};
 use aedile_ops::{Difference, format};
 
 use super::causes::{self, Cause, Message};

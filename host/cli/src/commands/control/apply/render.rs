@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aedile_ops::format;
-use aedile_ops::internal::{CheckedFile, JobOutcome, JobsPlan, Mistake, Progress};
+use aedile_ops::jobs::{CheckedFile, JobOutcome, JobsPlan, Mistake, Progress};
 use aedile_ops::rollout::{Rollout, Verdict};
 
 use super::causes::{self, Cause, Message};

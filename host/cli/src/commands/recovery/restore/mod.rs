@@ -3,9 +3,9 @@
 mod changes;
 mod next;
 
-use aedile_ops::recovery::internal::{Diagnosed, restore_or_diagnose};
 use aedile_ops::recovery::{
-    Base, Diagnosis, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport,
+    Base, Diagnosed, Diagnosis, RESTORE_HOLDER, Restore, RestoreOutcome, RestoreReport,
+    restore_or_diagnose,
 };
 use serde::Serialize;
 

@@ -4,13 +4,12 @@ mod objects;
 
 use std::collections::BTreeSet;
 
-use aedile_runtime::Builtin;
-use aedile_runtime::internal::{
-    Chain, GENERATION_KEY, Lineage, LostRows, RestoreRecord, STALE_RESTORE, STORE_KEY, generation,
-    is_pending, node_epochs, supersedes,
+use aedile_runtime::archive::{
+    Chain, GENERATION_KEY, Lineage, LostRows, RestoreRecord, STALE_RESTORE, generation, is_pending,
+    node_epochs, supersedes,
 };
-use aedile_state::internal::{Mode, Repair, is_deleted};
-use aedile_state::{NodeId, Registry, State, Stream, StreamId};
+use aedile_runtime::{Builtin, STORE_KEY};
+use aedile_state::{Mode, NodeId, Registry, Repair, State, Stream, StreamId, is_deleted};
 
 use super::changes::{Changes, States, removing_plugins};
 use super::consent::{Effects, Loss};

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aedile_runtime::hold::{self, Target};
-use aedile_state::internal::is_deleted;
-use aedile_state::{NodeId, ObjectId, ObjectKind, ObjectRef, Operation, Range, Ranges, StreamId};
-use aedile_storage::internal::Layout;
+use aedile_state::{
+    NodeId, ObjectId, ObjectKind, ObjectRef, Operation, Range, Ranges, StreamId, is_deleted,
+};
+use aedile_storage::source::Layout;
 
 use super::{Context, RESTORE_HOLDER, Rebuild, attributes};
 use crate::recovery::restore::evidence::Evidence;

@@ -343,7 +343,6 @@ pub async fn add(
 }
 
 /// The key and value of a hold that lasts from `at` to `until`.
-#[doc(hidden)]
 pub fn entry(
     target: Target,
     (who, why): (&str, &str),

@@ -5,8 +5,9 @@
 //! *cumulative* file has every change since the base, so readers skip the files between the two.
 
 use aedile_state::{Command, State};
-use aedile_storage::internal::{self as storage, ARCHIVE_PREFIX, Source};
-use aedile_storage::{StorageError, Store};
+use aedile_storage::source;
+use aedile_storage::source::Source;
+use aedile_storage::{ARCHIVE_PREFIX, StorageError, Store};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -72,7 +73,7 @@ impl File {
     /// Reads it. The inner error says how it is damaged. A refused request is no sign of that.
     async fn read(&self, store: &Store) -> Result<Result<Bytes, String>, StorageError> {
         let source = self.source();
-        let bytes = storage::read(store, &source, 0..self.size).await?;
+        let bytes = source::read(store, &source, 0..self.size).await?;
         let intact = bytes.filter(|bytes| hex::encode(Sha256::digest(bytes)) == self.sha256);
         Ok(intact.ok_or_else(|| format!("{} is missing or damaged", source.key)))
     }

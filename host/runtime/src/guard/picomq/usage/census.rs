@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use aedile_state::{ObjectId, State};
-use aedile_storage::internal::ARCHIVE_PREFIX;
-use aedile_storage::{ListingPage, Skipped, StorageError};
+use aedile_storage::{ARCHIVE_PREFIX, ListingPage, Skipped, StorageError};
 
 use super::Category::{
     self, Aedile, AwaitingDeletion, CompositeParts, Foreign, Held, IncompleteUploads, Live,

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_storage::internal::{place_of, upload_size};
 use aedile_storage::{Leftover, LeftoverKind, StorageError, Store};
 use futures_util::future::join_all;
 
@@ -109,7 +108,7 @@ async fn list(
             && !visited.insert((next.key.clone(), next.id.clone()))
         {
             return Err(StorageError::Failed {
-                place: place_of(store),
+                place: store.place(),
                 reason: "the listing returns to an earlier page".to_owned(),
             });
         }
@@ -118,7 +117,7 @@ async fn list(
                 batch.iter().for_each(|entry| count(entry, entry.size));
                 continue;
             }
-            let sizes = batch.iter().map(|entry| upload_size(store, entry));
+            let sizes = batch.iter().map(|entry| store.upload_size(entry));
             let sizes = join_all(sizes).await;
             asks_sizes = sizes.iter().any(Result::is_ok);
             for (entry, size) in batch.iter().zip(sizes) {

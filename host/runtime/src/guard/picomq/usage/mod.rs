@@ -52,7 +52,6 @@ pub struct Scan {
 
 /// How far a [`Scan`] has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Progress {
     /// The objects, versions and uploads listed so far.
     pub objects: u64,

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, CallError, ErrorKind, HostError};
-use aedile_state::internal::Mode;
-use aedile_state::{Registry, State, Stream};
+use aedile_state::{Mode, Registry, State, Stream};
 use reqwest::Url;
 
 use crate::backend::picomq::{PicomqApi, Refusal, Route};

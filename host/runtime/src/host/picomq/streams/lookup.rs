@@ -1,8 +1,7 @@
 //! Finds the stream of a name, and the name of a stream.
 
 use aedile_engine::wit::{CallError, ErrorKind, StreamDescription};
-use aedile_state::internal::Description;
-use aedile_state::{Registry, State, Stream, StreamId};
+use aedile_state::{Description, Registry, State, Stream, StreamId};
 
 use crate::backend::Backend;
 use crate::backend::picomq::Route;

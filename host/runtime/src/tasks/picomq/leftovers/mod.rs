@@ -13,7 +13,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_storage::internal::place_of;
 use aedile_storage::{DeleteOutcome, Leftover, LeftoverKind, StorageError};
 use futures_util::future::{join_all, try_join_all};
 
@@ -240,7 +239,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                 return Err(error);
             }
             if let Some(reason) = removal.denial {
-                let place = place_of(backend.store());
+                let place = backend.store().place();
                 return Err(StorageError::Denied { place, reason }.into());
             }
         }

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use aedile_clock::UnixMillis;
-use aedile_storage::{
-    KeyKind, Leftover, LeftoverKind, LeftoverPage, ListMarker, Store, internal, key_kind,
-};
+use aedile_storage::{KeyKind, Leftover, LeftoverKind, LeftoverPage, ListMarker, Store, key_kind};
 use serde::{Deserialize, Serialize};
 
 use super::LeftoverError;
@@ -65,7 +63,7 @@ pub(super) async fn history(
     kind: LeftoverKind,
     key: &str,
 ) -> Result<Vec<Observed>, LeftoverError> {
-    let page = internal::leftovers_at(store, kind, key).await?;
+    let page = store.leftovers_at(kind, key).await?;
     Ok(observe(&page.entries, store_time(&page)?))
 }
 

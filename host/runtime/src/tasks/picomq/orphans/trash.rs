@@ -3,8 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use aedile_state::internal::is_deleted;
-use aedile_state::{ObjectId, State, StreamId};
+use aedile_state::{ObjectId, State, StreamId, is_deleted};
 use aedile_storage::{Contents, Store};
 
 use crate::guard::READ_CONCURRENCY;
@@ -12,7 +11,6 @@ use crate::model::trash::Delays;
 
 /// How long orphans wait under a node's settings.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct OrphanDelays {
     /// Applies to every orphan.
     pub any: Duration,

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_state::internal::is_deleted;
-use aedile_state::{ObjectId, State, StreamId};
+use aedile_state::{ObjectId, State, StreamId, is_deleted};
 use aedile_storage::Block;
 
 use super::queue::{Part, is_leaked};

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
-use aedile_storage::internal::{ARCHIVE_PREFIX, archive_key};
+use aedile_storage::{ARCHIVE_PREFIX, FileKey};
 
 use crate::backend::{Backend, BackendError};
 use crate::guard::picomq::composites::file;
@@ -176,7 +176,7 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
     };
     let nonce = nonce(backend.clock());
     let file = before.next_file(kind, &bytes, nonce, guards.delays(), rebuilt_at);
-    let key = archive_key(&file.name()).map_err(unavailable)?;
+    let key = FileKey::archive(&file.name()).map_err(unavailable)?;
     let gate = || backend.authority();
     let put = backend.store().put_file(&key, bytes.into(), &gate);
     guards.until_term_ends(put).await?.map_err(unavailable)?;
@@ -213,7 +213,7 @@ async fn prune(guards: &Guards<impl Backend>, first: u64) -> Result<(), BackendE
     for stored in listed.await?.map_err(unavailable)? {
         let name = stored.key.strip_prefix(ARCHIVE_PREFIX).unwrap_or_default();
         if manifest::number_of(name).is_some_and(|number| number < first)
-            && let Ok(key) = archive_key(name)
+            && let Ok(key) = FileKey::archive(name)
         {
             let delete = store.delete_file(&key, &gate);
             guards.until_term_ends(delete).await?.map_err(unavailable)?;

@@ -5,8 +5,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use aedile_engine::Engine;
-use aedile_ops::internal::{ApplyOptions, Connection, Ending, JobsFile, JobsPlan, Modules};
-use aedile_ops::{Author, Change, Cluster, Deploy, Edit, Error, ErrorKind};
+use aedile_ops::jobs::{ApplyOptions, Ending, JobsFile, JobsPlan, Modules};
+use aedile_ops::{Author, Change, Cluster, Connection, Deploy, Edit, Error, ErrorKind};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use aedile_ops::controls::StepDown;
-use aedile_ops::internal::{RunTarget, follow_request};
 use aedile_ops::recovery::Restore;
-use aedile_ops::runs;
-use aedile_ops::{Cluster, Error};
+use aedile_ops::runs::{RunTarget, follow_request};
+use aedile_ops::{Cluster, Error, runs};
 
 use super::{Script, author};
 use crate::database::Tables;

@@ -340,8 +340,18 @@ impl Script<'_> {
         );
         self.note(format!("{name} run {input:?}"));
         let request = async move |cluster| {
-            runs::request_with_input(&cluster, &name, &author(), input.as_deref(), Duration::ZERO)
-                .await
+            runs::follow_request(
+                &cluster,
+                runs::RunTarget::New {
+                    plugin: &name,
+                    input: input.as_deref(),
+                    author: &author(),
+                    force: false,
+                },
+                Duration::ZERO,
+                &|_| {},
+            )
+            .await
         };
         if let Err(error) = self.scenario.command(request) {
             self.note(format!("refused: {error}"));

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aedile_admin::AdminOptions;
-use aedile_admin::internal::Api;
+use aedile_admin::{AdminOptions, Api};
 use serde_json::Value;
 
 use crate::script::Sim;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aedile_storage::internal::ARCHIVE_PREFIX;
+use aedile_storage::ARCHIVE_PREFIX;
 
 use super::checks::{EVENTUALLY, NOTICE, OWN_NODES, PROMPTLY, UNSAFE};
 use super::nodes::Trouble;

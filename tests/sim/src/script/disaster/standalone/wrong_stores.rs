@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_state::Command;
-use aedile_storage::internal::{CLUSTER_ID_KEY, PRESENCE_KEY};
+use aedile_storage::{CLUSTER_ID_KEY, PRESENCE_KEY};
 
 use super::checks::{EVENTUALLY, OWN_NODES, PROMPTLY};
 use super::nodes::Target;

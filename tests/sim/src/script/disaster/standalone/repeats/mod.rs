@@ -61,7 +61,7 @@ static ENGINE: LazyLock<(Arc<Engine>, Vec<Plugin>)> = LazyLock::new(|| {
     let builtins = node::DEFAULTS.into_iter().filter_map(aedile_builtins::find);
     let jobs = ["http", "sql"]
         .into_iter()
-        .filter_map(aedile_builtins::internal::find_job);
+        .filter_map(aedile_builtins::find_job);
     node::engine_with(builtins.chain(jobs).map(|plugin| plugin.bytes))
 });
 

@@ -1,4 +1,4 @@
-//! Access for backup, restore and undelete. Shared between Aedile's crates; not a stable interface.
+//! Reads objects by key and version, and writes them back, for backup, restore and undelete.
 
 use std::io::Cursor;
 use std::ops::Range;
@@ -6,82 +6,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use object_store::GetRange;
 
-pub use crate::certificate::with_certificate_remedy;
-pub use crate::cluster_files::{
-    CLUSTER_ID_KEY, PRESENCE_KEY, accepts_files, read_cluster_file, write_cluster_file,
-};
-pub use crate::format::blocks::{Batch, ObjectWriter};
 use crate::format::composite::{self, FOOTER, Footer};
 use crate::format::contents::{self, ENTRY, TAIL};
-pub use crate::format::index::IndexEntry;
-use crate::format::index::{index_entry, is_filler};
-pub use crate::format::{payload, wal};
-pub use crate::keys::wal_prefix;
-pub use crate::owner::{create_file, create_private_directory, prepare_database};
+use crate::format::index::{IndexEntry, index_entry, is_filler};
 use crate::plugin_files::on_key;
-pub use crate::plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
 use crate::store::Backend;
-pub use crate::uri::typo_distance;
 use crate::{Composite, FileError, FileKey, ObjectIndex, StorageError, Store, Stored, object_key};
-
-#[cfg(feature = "simulation")]
-pub use crate::simulation::route;
-
-/// The store as the `place` of a [`StorageError`] names it.
-pub fn place_of(store: &Store) -> String {
-    store.place()
-}
-
-/// The key of a file in the metadata archive.
-///
-/// # Errors
-/// `name` could lead outside the archive.
-pub fn archive_key(name: &str) -> Result<FileKey, FileError> {
-    FileKey::below(ARCHIVE_PREFIX.to_owned(), name)
-}
-
-/// The key of a listed file below [`OWN_PREFIX`].
-///
-/// # Errors
-/// `key` is elsewhere, or could lead there.
-pub fn own_key(key: &str) -> Result<FileKey, FileError> {
-    FileKey::own(key)
-}
-
-/// Like [`Store::leftovers_of`], for any key.
-///
-/// # Errors
-/// As [`Store::leftovers_of`].
-pub async fn leftovers_at(
-    store: &Store,
-    kind: crate::LeftoverKind,
-    key: &str,
-) -> Result<crate::LeftoverPage, StorageError> {
-    store.leftovers_at(kind, key).await
-}
-
-/// Like [`Store::upload_size`], but `None` if the upload is not in the bucket: it has ended since it
-/// was listed, or the service also lists other buckets' uploads, as some MinIO releases do.
-///
-/// # Errors
-/// A request fails.
-pub async fn upload_size(
-    store: &Store,
-    upload: &crate::Leftover,
-) -> Result<Option<u64>, StorageError> {
-    let bucket = store.bucket_with(crate::LeftoverKind::Upload)?;
-    bucket.upload_size(upload).await
-}
-
-/// `uri` with the credentials that a store was configured with.
-pub fn with_credentials_of(store: &Store, uri: crate::StorageUri) -> crate::StorageUri {
-    uri.with_variables_of(store.uri())
-}
-
-/// The store's source of time.
-pub fn clock(store: &Store) -> &aedile_clock::SharedClock {
-    store.clock()
-}
 
 /// A stored key, or one of its noncurrent versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -218,7 +148,7 @@ pub async fn create_object(store: &Store, id: u64, bytes: Bytes) -> Result<(), S
             let key = FileKey::unchecked(object_key(id));
             let write = on_key(files, &key, move |files, key| {
                 files.publish(
-                    &files.stage_beside(&archive_key("object")?, Cursor::new(bytes), false)?,
+                    &files.stage_beside(&FileKey::archive("object")?, Cursor::new(bytes), false)?,
                     key,
                 )
             });

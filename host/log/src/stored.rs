@@ -1,30 +1,14 @@
-//! Raw access for backup, restore and uninstall. Shared between Aedile's crates; not a stable interface.
+//! The log as the database stores it, for backup, restore and uninstall.
 
 use std::sync::Arc;
 
 use aedile_clock::SharedClock;
-use aedile_state::internal::key_bytes;
-use aedile_state::{Action, Command, Entry};
+use aedile_state::{Action, Command, Entry, key_bytes};
 
+use crate::history::query::RowKind;
+use crate::history::read::RunHistory;
 use crate::store::{self, Access, SqlBackend};
 use crate::{Log, LogError, LogOptions, MetaUrl, RUNS_KEPT, Reader, RunRecord, View, schema};
-
-pub use aedile_sql::internal::{FormerFile, former_sqlite_file};
-
-pub use crate::activity::{ActivityLink, activity_table};
-pub use crate::health::{HealthRow, HealthRows, HealthTable, health_rows, health_table};
-pub use crate::history::index::{IndexState, index_history};
-pub use crate::history::query::{Condition, HistoryQuery, RowKind};
-pub use crate::history::read::RunHistory;
-pub use crate::history::writer::{delete_runs, record_runs};
-pub use crate::losses::{
-    Loss, LossTest, append_witness, for_term, is_void, mark_settled, pinned, reloads,
-    survive_losses, unsettled_loss, until_void,
-};
-pub use crate::reader::follow::following;
-pub use crate::snapshots::{ArchiveRequest, SnapshotControl, SnapshotRole};
-#[cfg(feature = "simulation")]
-pub use crate::store::simulated::route;
 
 /// How often a read starts again because a snapshot has replaced its rows.
 const ATTEMPTS: usize = 10;
@@ -101,54 +85,101 @@ impl StoredLog {
     }
 }
 
-/// Names of the database, without a login or options. Two clients that share any one name use the
-/// same database. The first is for operators.
-pub fn addresses_of_log(log: &Log) -> Vec<String> {
-    log.store().location().addresses
-}
-
-/// [`addresses_of_log`] for a read-only connection.
-pub fn addresses_of_reader(reader: &Reader) -> Vec<String> {
-    reader.location().addresses
-}
-
-/// The PostgreSQL schema that has the log, or in which it would be created.
-pub fn schema_of_reader(reader: &Reader) -> Option<String> {
-    reader.location().schema
-}
-
-/// The first PostgreSQL schema that a URL names.
-pub fn schema_of_url(url: &MetaUrl) -> Option<String> {
-    aedile_sql::internal::named_schema(url.postgres().ok()?)
-}
-
-/// The state after the last row or, if the log has a hole, before that.
-///
-/// # Errors
-/// As [`Reader::view`].
-pub async fn view_before_hole(reader: &Reader) -> Result<View, LogError> {
-    reader.view_before_hole().await
-}
-
 /// Rows with their indexes.
 pub type Rows = Vec<(u64, Vec<u8>)>;
 
-/// The rows from `first` to `last` inclusive that the database has above its snapshot.
-///
-/// # Errors
-/// The database fails.
-pub async fn rows_of_log(log: &Log, first: u64, last: u64) -> Result<Rows, LogError> {
-    rows(log.store(), first, last).await
+impl Log {
+    /// Names of the database, without a login or options. Two clients that share any one name use the
+    /// same database. The first is for operators.
+    pub fn addresses(&self) -> Vec<String> {
+        self.store().location().addresses
+    }
+
+    /// The rows from `first` to `last` inclusive that the database has above its snapshot.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
+        rows(self.store(), first, last).await
+    }
+
+    /// The records with the prefix [`OF_BACKUP`], newest first.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
+        RunHistory::Records(&self.records())
+            .newest(RowKind::BackupNotes.all(), RUNS_KEPT as usize)
+            .await
+    }
+
+    /// The applied rows from `first` to `last` inclusive, if the client still has them in memory.
+    pub fn recent_rows(&self, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
+        self.journal().get(first, last)
+    }
 }
 
-/// [`rows_of_log`] through a read-only connection.
-///
-/// # Errors
-/// The database fails.
-pub async fn rows_of_reader(reader: &Reader, first: u64, last: u64) -> Result<Rows, LogError> {
-    reader
-        .read(|store| async move { rows(store.as_ref(), first, last).await })
+impl Reader {
+    /// [`Log::addresses`] for a read-only connection.
+    pub fn addresses(&self) -> Vec<String> {
+        self.location().addresses
+    }
+
+    /// The PostgreSQL schema that has the log, or in which it would be created.
+    pub fn schema(&self) -> Option<String> {
+        self.location().schema
+    }
+
+    /// [`Log::rows`] through a read-only connection.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn rows(&self, first: u64, last: u64) -> Result<Rows, LogError> {
+        self.read(|store| async move { rows(store.as_ref(), first, last).await })
+            .await
+    }
+
+    /// [`Log::backup_notes`] through a read-only connection.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn backup_notes(&self) -> Result<Vec<RunRecord>, LogError> {
+        RunHistory::Reader(self)
+            .newest(RowKind::BackupNotes.all(), RUNS_KEPT as usize)
+            .await
+    }
+
+    /// Checks, without writing, that the server accepts a snapshot as large as this view's keys.
+    ///
+    /// # Errors
+    /// [`LogError::TooLarge`] if it does not, or a database error.
+    pub async fn check_snapshot_size(&self, view: &View) -> Result<(), LogError> {
+        let bytes = usize::try_from(key_bytes(&view.state)).unwrap_or(usize::MAX);
+        self.read(|store| async move { store.check_snapshot_size(bytes).await })
+            .await
+    }
+
+    /// The names of Aedile's own tables that exist.
+    ///
+    /// # Errors
+    /// The database fails.
+    pub async fn own_tables(&self) -> Result<Vec<&'static str>, LogError> {
+        self.read(|store| async move {
+            let mut names = Vec::new();
+            for table in schema::own_tables() {
+                names.extend(store.columns(table).await?.map(|_| table.name));
+            }
+            Ok(names)
+        })
         .await
+    }
+}
+
+impl MetaUrl {
+    /// The first PostgreSQL schema that a URL names.
+    pub fn schema(&self) -> Option<String> {
+        aedile_sql::named_schema(self.postgres().ok()?)
+    }
 }
 
 async fn rows(store: &dyn SqlBackend, mut next: u64, last: u64) -> Result<Rows, LogError> {
@@ -183,52 +214,6 @@ pub const OF_REQUEST: &str = "request:";
 /// The prefix of [`RunRecord::plugin`] in a database's notes about its backups.
 pub const OF_BACKUP: &str = "backup:";
 
-/// The records with the prefix [`OF_BACKUP`], newest first.
-///
-/// # Errors
-/// The database fails.
-pub async fn backup_notes_of_log(log: &Log) -> Result<Vec<RunRecord>, LogError> {
-    RunHistory::Records(&log.records())
-        .newest(RowKind::BackupNotes.all(), RUNS_KEPT as usize)
-        .await
-}
-
-/// [`backup_notes_of_log`] through a read-only connection.
-///
-/// # Errors
-/// The database fails.
-pub async fn backup_notes_of_reader(reader: &Reader) -> Result<Vec<RunRecord>, LogError> {
-    RunHistory::Reader(reader)
-        .newest(RowKind::BackupNotes.all(), RUNS_KEPT as usize)
-        .await
-}
-
-/// The applied rows from `first` to `last` inclusive, if the client still has them in memory.
-pub fn recent_rows(log: &Log, first: u64, last: u64) -> Option<Vec<Arc<[u8]>>> {
-    log.journal().get(first, last)
-}
-
-/// The client's clock.
-pub fn clock(log: &Log) -> &SharedClock {
-    log.clock()
-}
-
-/// The handle with which a node directs a client's snapshots.
-pub fn snapshot_control(log: &Log) -> &SnapshotControl {
-    log.snapshots()
-}
-
-/// Checks, without writing, that the server accepts a snapshot as large as this view's keys.
-///
-/// # Errors
-/// [`LogError::TooLarge`] if it does not, or a database error.
-pub async fn check_snapshot_size(reader: &Reader, view: &View) -> Result<(), LogError> {
-    let bytes = usize::try_from(key_bytes(&view.state)).unwrap_or(usize::MAX);
-    reader
-        .read(|store| async move { store.check_snapshot_size(bytes).await })
-        .await
-}
-
 /// Whether a restore that lacks this entry loses nothing.
 pub fn is_routine(entry: &Entry) -> bool {
     let expiry = matches!(
@@ -236,22 +221,6 @@ pub fn is_routine(entry: &Entry) -> bool {
         Action::Common(Command::ExpirePreparedObjects { .. })
     );
     expiry || entry.action == Action::Heartbeat || crate::proposer::is_nonce(entry)
-}
-
-/// The names of Aedile's own tables that exist.
-///
-/// # Errors
-/// The database fails.
-pub async fn own_tables(reader: &Reader) -> Result<Vec<&'static str>, LogError> {
-    reader
-        .read(|store| async move {
-            let mut names = Vec::new();
-            for table in schema::own_tables() {
-                names.extend(store.columns(table).await?.map(|_| table.name));
-            }
-            Ok(names)
-        })
-        .await
 }
 
 /// Drops Aedile's own tables, unless one of them has another schema.

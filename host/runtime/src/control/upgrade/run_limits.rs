@@ -7,7 +7,7 @@
 use aedile_state::State;
 use serde::Deserialize;
 
-use super::{Action, Record, Revision, latest_number, revision, revision_key};
+use crate::control::{Action, Record, Revision, latest_number, revision, revision_key};
 use crate::model::run_limits::RunLimits;
 
 /// How many revisions to read in search of inherited limits.
@@ -19,14 +19,19 @@ pub fn run_limits(state: &State, name: &str, number: u64) -> RunLimits {
 }
 
 /// The limits that `record` inherits as revision `number`.
-pub(super) fn inherited(state: &State, name: &str, number: u64, record: &Record) -> RunLimits {
+pub(in crate::control) fn inherited(
+    state: &State,
+    name: &str,
+    number: u64,
+    record: &Record,
+) -> RunLimits {
     let record = record.clone();
     let found = Search::new(state, name).ancestors(Revision { number, record });
     found.unwrap_or_default().limits
 }
 
 /// The oldest revision that must be kept, so that those from `first` on keep their limits.
-pub(super) fn oldest_origin(state: &State, name: &str, mut first: u64) -> u64 {
+pub(in crate::control) fn oldest_origin(state: &State, name: &str, mut first: u64) -> u64 {
     let mut number = latest_number(state, name);
     while number >= first.max(1) {
         let origin = origin(state, name, number);
