@@ -1,6 +1,6 @@
 //! Builds the plugin list for `RuntimeOptions::builtins`.
 
-use aedile_runtime::{Builtin, PluginSettings};
+use aedile_runtime::{Builtin, JobSpec};
 
 use crate::{JOBS, PLUGINS};
 
@@ -18,13 +18,13 @@ pub fn defaults() -> Vec<Builtin> {
 ///     settings.enabled |= name == "scrub";
 /// });
 /// ```
-pub fn configured(mut configure: impl FnMut(&str, &mut PluginSettings)) -> Vec<Builtin> {
+pub fn configured(mut configure: impl FnMut(&str, &mut JobSpec)) -> Vec<Builtin> {
     PLUGINS
         .iter()
         .filter_map(|plugin| {
-            let mut settings = PluginSettings {
+            let mut settings = JobSpec {
                 enabled: plugin.enabled_by_default(),
-                ..PluginSettings::default()
+                ..JobSpec::default()
             };
             configure(plugin.name, &mut settings);
             (settings.enabled || !plugin.needs_config()).then(|| Builtin {
@@ -46,7 +46,7 @@ pub fn standby() -> Vec<Builtin> {
     let builtins = unloaded.map(|plugin| Builtin {
         name: plugin.name.to_owned(),
         bytes: plugin.bytes.into(),
-        settings: PluginSettings::default(),
+        settings: JobSpec::default(),
     });
     builtins.collect()
 }

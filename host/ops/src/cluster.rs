@@ -1,6 +1,5 @@
 //! The entry point: a cluster's location and the operations on it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use aedile_log::{
 use aedile_runtime::control::{
     self, Action, ModuleRef, Record, StoredModule, Versions, instance_of,
 };
-use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, RunLimits, SecretAccess};
+use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, SecretAccess};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
@@ -21,7 +20,6 @@ use crate::change::edit::existing;
 use crate::change::module::job_module;
 use crate::change::report::VersionRole;
 use crate::change::settings::add_missing;
-use crate::change::version_settings::VersionSettings;
 use crate::change::{Draft, deploy};
 use crate::connection::{with_log, with_reader};
 use crate::controls::STOP_TIMEOUT;
@@ -42,8 +40,6 @@ pub struct Cluster {
     pub wal: Option<StorageUri>,
     /// The nodes' built-in plugins with their configured settings.
     pub builtins: Vec<Builtin>,
-    /// The configured run limits of those built-in plugins that have any.
-    pub builtin_run_limits: BTreeMap<String, RunLimits>,
     /// The signature policy for new modules.
     pub trust: Trust,
     /// The orphan sweep's rules, for [`Cluster::usage`] and a new module's dry run.
@@ -98,7 +94,6 @@ impl Cluster {
             secrets: SecretAccess::default(),
             http: HttpAccess::default(),
             builtins: aedile_builtins::defaults(),
-            builtin_run_limits: BTreeMap::new(),
             trust: Trust::default(),
             orphans: OrphanOptions::default(),
             min_age: None,
@@ -145,18 +140,15 @@ impl Cluster {
         author: &'a Author,
         defaults: Option<Record>,
     ) -> Result<Editor<'a>, Error> {
-        let (defaults, run_limits) = match self.leader_defaults(log, name).await? {
-            Some(leader) => (Some(leader.record), leader.run_limits),
-            None => (defaults, self.configured_run_limits(name)),
-        };
-        Ok(Editor::new(log, name, author, defaults)?.with_default_run_limits(run_limits))
+        let defaults = self.leader_defaults(log, name).await?.or(defaults);
+        Editor::new(log, name, author, defaults)
     }
 
     pub(crate) fn draft_reset(&self, editor: &Editor<'_>) -> Result<Report, Error> {
         let name = editor.name;
         editor.draft_latest(|number, latest| {
             let base = editor.base(None, VersionRole::Live);
-            let VersionSettings { record, run_limits } = base.unwrap_or_else(|| latest.clone());
+            let record = base.unwrap_or_else(|| latest.clone());
             let mut record = editor.attribute(record, Action::Reset);
             // A reset approves the module's grants, which those of a built-in job must not be.
             let Some(module) = self
@@ -181,11 +173,11 @@ impl Cluster {
             record.canary = 0;
             // A built-in module needs no approval.
             let manifest = self.engine()?.inspect(module)?.manifest;
-            add_missing(&mut record.grants, &manifest.grants);
+            add_missing(&mut record.spec.grants, &manifest.grants);
             if editor.defaults.is_none() {
                 editor.refuse_stale_copy(number)?;
             }
-            Ok(VersionSettings { record, run_limits })
+            Ok(record)
         })
     }
 
@@ -198,11 +190,8 @@ impl Cluster {
         let state = with_log(self, async |log| Ok(log.view().state.clone())).await?;
         let current = control::current(&state, name, || self.builtin_defaults(name))?;
         let latest = existing(&current, name)?;
-        let (number, record) = Versions::of(&state, name, None)
-            .live
-            .map_or((current.previous, latest), |live| {
-                (live.number, live.record)
-            });
+        let live = Versions::of(&state, name, None).live;
+        let record = live.map_or(latest, |live| live.record);
         let ModuleRef::Stored(stored) = &record.module else {
             let command = match instance_of(name) {
                 Some(_) => format!("aedile export {name}` and `aedile apply"),
@@ -214,8 +203,7 @@ impl Cluster {
             )));
         };
         let mut exported = serde_json::json!(record);
-        exported[deploy::EXPORTED_RUN_LIMITS] =
-            serde_json::json!(control::run_limits(&state, name, number));
+        exported[deploy::EXPORTED_RUN_LIMITS] = serde_json::json!(record.spec.run_limits);
         if let Some(suffix) = instance_of(name) {
             exported[deploy::EXPORTED_INSTANCE] = suffix.into();
         }
@@ -243,21 +231,9 @@ impl Cluster {
         )))
     }
 
-    /// The run limits that belong to [`Cluster::builtin_defaults`].
-    pub fn configured_run_limits(&self, name: &str) -> RunLimits {
-        self.builtin_run_limits
-            .get(name)
-            .copied()
-            .unwrap_or_default()
-    }
-
     /// The leader's settings for a built-in plugin that this cluster's configuration does not
     /// mention. A revision must start from what runs, not from the defaults.
-    async fn leader_defaults(
-        &self,
-        log: &Log,
-        name: &str,
-    ) -> Result<Option<VersionSettings>, Error> {
+    async fn leader_defaults(&self, log: &Log, name: &str) -> Result<Option<Record>, Error> {
         let own = |builtins: &[Builtin]| {
             let builtin = builtins.iter().find(|builtin| builtin.name == name);
             builtin.map(|builtin| builtin.settings.clone())
@@ -265,9 +241,7 @@ impl Cluster {
         let Some(plugin) = aedile_builtins::find(name) else {
             return Ok(None);
         };
-        if own(&self.builtins) != own(&aedile_builtins::defaults())
-            || !self.configured_run_limits(name).is_empty()
-        {
+        if own(&self.builtins) != own(&aedile_builtins::defaults()) {
             return Ok(None);
         }
         let now = log.database_now().await?.0;
@@ -282,16 +256,16 @@ impl Cluster {
             return Ok(None);
         };
         let reported = config.plugins.get(name).cloned().flatten();
-        let Some(mut record) = reported.filter(|record| record.enabled || !plugin.needs_config())
+        let Some(mut record) =
+            reported.filter(|record| record.spec.enabled || !plugin.needs_config())
         else {
             return Ok(None);
         };
         add_missing(
-            &mut record.grants,
+            &mut record.spec.grants,
             &self.engine()?.inspect(plugin.bytes)?.manifest.grants,
         );
-        let run_limits = config.run_limits.get(name).copied().unwrap_or_default();
-        Ok(Some(VersionSettings { record, run_limits }))
+        Ok(Some(record))
     }
 
     /// Opens the log for writing, without creating it: with a mistyped URL, a change would

@@ -167,7 +167,7 @@ impl<'a> Keys<'a> {
         }
         let limit = match aedile_runtime::control::Versions::of(self.state, self.plugin, None).live
         {
-            Some(live) => live.record.limits.kv_bytes,
+            Some(live) => live.record.spec.limits.kv_bytes,
             None => nodes
                 .iter()
                 .find_map(|node| rollout::loaded(node, self.plugin)?.limits.kv_bytes),

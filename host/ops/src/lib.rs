@@ -40,7 +40,7 @@ pub mod usage;
 #[doc(inline)]
 pub use aedile_runtime::{Attempt, HealthState, JobHealth, RunResult};
 pub use change::Draft;
-pub use change::difference::Difference;
+pub use change::difference::{Difference, differences};
 pub use change::edit::{Editor, check_name};
 pub use change::file_settings::FileSettings;
 pub use change::module::{builtin_job, default_run_limits};
@@ -48,7 +48,6 @@ pub use change::preview::{no_preview, previewed_revision};
 pub use change::report::{Outcome, Refusal, Report, VersionRole};
 pub use change::request::{Author, Change, Deploy, Edit, Import};
 pub use change::settings::{Grants, Settings, split_grants};
-pub use change::version_settings::VersionSettings;
 #[doc(inline)]
 pub use change::{rollout, schema};
 pub use cluster::Cluster;

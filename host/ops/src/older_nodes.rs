@@ -132,11 +132,11 @@ fn gaps(report: &Report) -> Vec<&'static str> {
     if report.idempotent_module && record.module != ModuleRef::Embedded {
         gaps.push("cannot load a module whose manifest has `idempotent`");
     }
-    let has_interval = record.schedule.cron.is_none() && !record.schedule.on_demand;
-    if report.rests_since.is_some() && has_interval && record.enabled && !record.removed {
+    let has_interval = record.spec.schedule.is_interval();
+    if report.rests_since.is_some() && has_interval && record.spec.enabled && !record.removed {
         gaps.push("runs a changed job at once if it leads");
     }
-    let mut grants = record.grants.iter();
+    let mut grants = record.spec.grants.iter();
     if grants.any(|text| text.parse() == Ok(Grant::StateRead)) {
         gaps.push("cannot load a revision with the grant `state.read`");
     }

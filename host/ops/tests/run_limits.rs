@@ -2,7 +2,7 @@
 
 use aedile_log::{Log, LogOptions};
 use aedile_ops::{Author, Change, Cluster, Settings};
-use aedile_runtime::control::{revision_key, run_limits};
+use aedile_runtime::control::{revision, revision_key};
 use serde_json::json;
 
 /// The stored types of release 973eee0. Never change them.
@@ -85,7 +85,8 @@ async fn release_973eee0_reads_a_revision_with_run_limits() -> Result<(), Box<dy
     let state = log.view().state.clone();
     log.close().await;
     let expected = json!({"attempts": 3, "deadline_ms": 7_200_000});
-    assert_eq!(json!(run_limits(&state, "cleaner", 1)), expected);
+    let revision = revision(&state, "cleaner", 1).ok_or("no revision")??;
+    assert_eq!(json!(revision.record.spec.run_limits), expected);
     let stored = state
         .kv_get(&revision_key("cleaner", 1))
         .ok_or("no revision")?;

@@ -104,6 +104,7 @@ pub use model::reclaimed::{Reclaimed, ReclaimedTotals, WithReclaimed};
 pub use model::report::{Outcome, PassTotals};
 pub use model::run_detail::{IdRange, RunDetail, is_run};
 pub use model::run_limits::{RunLimitError, RunLimits};
+pub use model::spec::JobSpec;
 pub use model::status::{
     Backlog, EffectiveLimits, LastTick, LeaseStatus, NamedLease, OrphanStatus, PluginState,
     PluginStatus, Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
@@ -117,8 +118,8 @@ pub use model::wait::UNVERIFIED_ADDRESS;
 pub use model::{activity, runs, status};
 pub use node::observer::Observer;
 pub use node::observer::{
-    archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_run_limits,
-    own_store, refresh_facts,
+    archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_store,
+    refresh_facts,
 };
 pub use node::pass::PassReport;
 #[cfg(feature = "bench")]
@@ -126,6 +127,6 @@ pub use node::runtime::bench;
 pub use node::runtime::run_pass;
 pub use node::runtime::{Parts, Runtime, RuntimeHandle};
 pub use plan::{Candidate, Plan, PlanParts, PreflightError};
-pub use source::{PluginSettings, Problem, ScheduleSettings};
+pub use source::Problem;
 pub use tasks::picomq::orphans::describe::describe_uncatalogued;
 pub use tasks::picomq::orphans::trash::OrphanDelays;

@@ -504,7 +504,7 @@ async fn retry(client: &aedile_tests_admin::Client, env: &Environment) {
     let operator = Operator::new(env).await;
     let module = Module::trapping("broken", "1.0.0");
     operator
-        .deploy(&module, |record| record.schedule.on_demand = true)
+        .deploy(&module, |record| record.spec.schedule.on_demand = true)
         .await;
     operator.close().await;
     let is_loaded = |status: &Value| {

@@ -272,17 +272,18 @@ async fn the_dashboard_shows_what_happens_and_acts_with_the_token() {
 async fn deploy_ledger(operator: &Operator) {
     let first = Module::trapping("ledger", "1.0.0");
     operator
-        .deploy(&first, |record| record.schedule.on_demand = true)
+        .deploy(&first, |record| record.spec.schedule.on_demand = true)
         .await;
     let second = Module::noter("ledger", "2.0.0", "<i>cursor</i>", "42");
     let deploy = operator.deploy(&second, |record| {
-        record.schedule.on_demand = false;
-        record.schedule.interval_ms = Some(3_600_000);
+        record.spec.schedule.on_demand = false;
+        record.spec.schedule.interval_ms = Some(3_600_000);
         record
+            .spec
             .config
             .insert("title".to_owned(), "<b>daily</b>".into());
-        record.grants.push("backup.prune".to_owned());
-        record.kv_prefixes.push("reports/".to_owned());
+        record.spec.grants.push("backup.prune".to_owned());
+        record.spec.kv_prefixes.push("reports/".to_owned());
     });
     deploy.await;
 }
@@ -291,8 +292,8 @@ async fn deploy_trial(operator: &Operator, version: &str, title: &str, canary: u
     let module = Module::noter("trial", version, "k", version);
     let deploy = operator.deploy(&module, |record| {
         record.canary = canary;
-        record.schedule.interval_ms = Some(3_600_000);
-        record.config.insert("title".to_owned(), title.into());
+        record.spec.schedule.interval_ms = Some(3_600_000);
+        record.spec.config.insert("title".to_owned(), title.into());
     });
     deploy.await;
 }
@@ -301,7 +302,7 @@ async fn deploy_trial(operator: &Operator, version: &str, title: &str, canary: u
 async fn request_idle_runs(operator: &Operator) {
     let module = Module::noter("idle", "1.0.0", "k", "v");
     operator
-        .deploy(&module, |record| record.enabled = false)
+        .deploy(&module, |record| record.spec.enabled = false)
         .await;
     let log = operator.log();
     let now = log.database_now().await.unwrap().0;

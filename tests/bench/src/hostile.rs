@@ -9,7 +9,7 @@ use aedile_engine::{Engine, EngineOptions, Grant};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::{
-    Builtin, Parts, PluginSettings, Role, Runtime, RuntimeHandle, RuntimeOptions, Services, Status,
+    Builtin, JobSpec, Parts, Role, Runtime, RuntimeHandle, RuntimeOptions, Services, Status,
 };
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::guest;
@@ -143,9 +143,9 @@ async fn start(clock: &SharedClock, input: &Input, dir: &Path) -> anyhow::Result
         store: Store::open(&store, StoreOptions::default(), clock.clone())?,
     };
     let builtin = |name: &str, bytes: &[u8]| {
-        let mut settings = PluginSettings::default();
-        settings.schedule.interval = Some(Duration::from_millis(100));
-        settings.schedule.jitter = Some(Duration::ZERO);
+        let mut settings = JobSpec::default();
+        settings.schedule.interval_ms = Some(100);
+        settings.schedule.jitter_ms = Some(0);
         Builtin {
             name: name.to_owned(),
             bytes: bytes.into(),

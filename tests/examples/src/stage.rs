@@ -7,7 +7,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl, Reader, RunRecord};
-use aedile_runtime::{Builtin, Outcome, Parts, PluginSettings, Runtime, RuntimeOptions, Services};
+use aedile_runtime::{Builtin, JobSpec, Outcome, Parts, Runtime, RuntimeOptions, Services};
 use aedile_state::{Command, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_tests_support::captured::Captured;
@@ -100,9 +100,9 @@ impl Stage {
             builtins: vec![Builtin {
                 name: name.to_owned(),
                 bytes: module,
-                settings: PluginSettings {
-                    config,
-                    ..PluginSettings::default()
+                settings: JobSpec {
+                    config: serde_json::from_value(config).expect("an object"),
+                    ..JobSpec::default()
                 },
             }],
             ..RuntimeOptions::default()

@@ -176,9 +176,9 @@ impl Guest {
         };
         let deploy = async |case: &str, canary, fenced| {
             let deployed = pair.operator.deploy(&module, |record| {
-                record.config.insert("case".to_owned(), case.into());
+                record.spec.config.insert("case".to_owned(), case.into());
                 record.canary = canary;
-                record.fenced = fenced;
+                record.spec.fenced = fenced;
             });
             deployed.await
         };
@@ -202,8 +202,8 @@ impl Guest {
                 newest.filter(|newest| newest.number > broken)
             })
             .await;
-            assert_eq!(restored.record.config["case"], live);
-            assert!(!restored.record.fenced);
+            assert_eq!(restored.record.spec.config["case"], live);
+            assert!(!restored.record.spec.fenced);
             assert_contains(&restored.record.why, cause);
         }
     }

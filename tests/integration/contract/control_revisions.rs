@@ -68,7 +68,7 @@ async fn concurrent_deploys_have_one_winner(kind: Kind) {
         let digit = char::from_digit(round as u32, 10).unwrap();
         let ended = join_all(logs.iter().enumerate().map(|(at, log)| async move {
             let mut record = deployed(&format!("deployer-{at}"), digit);
-            record.limits.commands = Some(at as u64);
+            record.spec.limits.commands = Some(at as u64);
             control::write(log, NAME, round, record).await.unwrap()
         }))
         .await;

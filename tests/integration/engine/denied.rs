@@ -7,7 +7,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_log::View;
 use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{OrphanOptions, PluginSettings};
+use aedile_runtime::{JobSpec, OrphanOptions};
 use aedile_state::{Command, State};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{Import, engine, imports, module};
@@ -109,7 +109,7 @@ async fn without_settings_only_what_is_harmless_is_granted() {
         let name = grant.to_string();
         let subject = Subject {
             bytes: importing(&import, &[&name]).into(),
-            settings: PluginSettings::default(),
+            settings: JobSpec::default(),
             grant_wanted: false,
         };
         let tried = trial(&fixture.environment, &subject, 0).await;
@@ -199,9 +199,9 @@ async fn no_spelling_of_a_key_reaches_the_control_range() {
             for prefixes in [&[][..], &wide] {
                 let subject = Subject {
                     bytes: writer(call, key).into(),
-                    settings: PluginSettings {
+                    settings: JobSpec {
                         kv_prefixes: prefixes.iter().map(|text| (*text).to_owned()).collect(),
-                        ..PluginSettings::default()
+                        ..JobSpec::default()
                     },
                     grant_wanted: true,
                 };
@@ -235,7 +235,7 @@ async fn a_path_below_its_own_prefix_is_only_a_name() {
     ] {
         let subject = Subject {
             bytes: writer("put-kv", key).into(),
-            settings: PluginSettings::default(),
+            settings: JobSpec::default(),
             grant_wanted: true,
         };
         let trial = trial(&fixture.environment, &subject, 0)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::View;
 use aedile_runtime::trial::{Subject, TestEnvironment, Trial, TrialTick};
-use aedile_runtime::{OrphanOptions, PluginSettings};
+use aedile_runtime::{JobSpec, OrphanOptions};
 use aedile_state::State;
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::catalog::inconsistent::{contradicted, fill};
@@ -38,7 +38,7 @@ async fn tried(name: &str) -> Trial {
     };
     let subject = Subject {
         bytes: guest(name).into(),
-        settings: PluginSettings::default(),
+        settings: JobSpec::default(),
         grant_wanted: true,
     };
     trial(&environment, &subject, 0).await.expect("it loads")

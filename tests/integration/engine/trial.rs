@@ -11,7 +11,7 @@ use aedile_runtime::trial::TrialError;
 use aedile_runtime::trial::measure_scenario;
 use aedile_runtime::trial::test_scenario;
 use aedile_runtime::trial::{Stop, Subject, TestEnvironment, Trial};
-use aedile_runtime::{OrphanOptions, PluginSettings};
+use aedile_runtime::{JobSpec, OrphanOptions};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{guest, module};
 use tempfile::TempDir;
@@ -73,7 +73,7 @@ fn fixture() -> Fixture {
 fn subject(bytes: Vec<u8>) -> Subject {
     Subject {
         bytes: bytes.into(),
-        settings: PluginSettings::default(),
+        settings: JobSpec::default(),
         grant_wanted: true,
     }
 }
@@ -219,7 +219,7 @@ async fn a_failing_plugin_is_reported_without_fault_injection() {
         ("reject", "reject"),
     ] {
         let mut subject = subject(guest(name));
-        subject.settings.limits.cpu = std::time::Duration::from_millis(50);
+        subject.settings.limits.cpu_ms = Some(50);
         let trial = trial(&fixture.environment, &subject, 100)
             .await
             .expect("it loads");
@@ -286,10 +286,10 @@ async fn spin_3132_production_limits_hold_in_a_trial() {
         ("trap_in_tick", "trap: "),
     ] {
         let mut subject = subject(guest(name));
-        subject.settings.limits.memory = 16 << 20;
-        subject.settings.limits.cpu = std::time::Duration::from_millis(300);
-        subject.settings.limits.commands = 100;
-        subject.settings.limits.storage_operations = 100;
+        subject.settings.limits.memory = Some(16 << 20);
+        subject.settings.limits.cpu_ms = Some(300);
+        subject.settings.limits.commands = Some(100);
+        subject.settings.limits.storage_operations = Some(100);
         let trial = trial(&fixture.environment, &subject, 0)
             .await
             .expect("it loads");

@@ -9,8 +9,8 @@ use aedile_engine::{Engine, EngineOptions, Grant};
 use aedile_lease::{Authority, Keeper, Leadership, LeaseOptions, Term};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::{
-    Builtin, Parts, PluginSettings, PluginStatus, Role, Runtime, RuntimeHandle, RuntimeOptions,
-    Services, Status,
+    Builtin, JobSpec, Parts, PluginStatus, Role, Runtime, RuntimeHandle, RuntimeOptions, Services,
+    Status,
 };
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::catalog::inconsistent::{LIVE, RESERVED, contradicted, fill, has_bytes};
@@ -204,9 +204,9 @@ async fn until(
 }
 
 fn builtin(name: &str, bytes: &[u8]) -> Builtin {
-    let mut settings = PluginSettings::default();
-    settings.schedule.interval = Some(Duration::from_millis(100));
-    settings.schedule.jitter = Some(Duration::ZERO);
+    let mut settings = JobSpec::default();
+    settings.schedule.interval_ms = Some(100);
+    settings.schedule.jitter_ms = Some(0);
     Builtin {
         name: name.to_owned(),
         bytes: bytes.into(),

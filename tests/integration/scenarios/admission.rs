@@ -206,7 +206,7 @@ fn old_dump_runs_nothing_until_it_is_restored_or_kept() {
         }
         cluster.aedile(0, "store confirm");
         cluster.wait_for_role(&node, Role::Holder);
-        assert_eq!(cluster.newest("job").unwrap().record.enabled, is_kept);
+        assert_eq!(cluster.newest("job").unwrap().record.spec.enabled, is_kept);
         cluster.aedile(0, "backup now");
     }
 }
@@ -412,7 +412,7 @@ fn dump_from_before_a_confirmation_is_restored_right_after_a_crash() {
     cluster.crash(anna.machine);
     cluster.load(&dump);
     cluster.aedile(0, "restore --yes");
-    assert!(!cluster.newest("job").unwrap().record.enabled);
+    assert!(!cluster.newest("job").unwrap().record.spec.enabled);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, secs};
 fn run_waits_for_its_tick_and_logs_follows_it() {
     let mut cluster = Cluster::new(Base, 4);
     let broken = Module::dying("broken", "1.0.0", "out of range");
-    cluster.deploy(&broken, |record| record.schedule.on_demand = true);
+    cluster.deploy(&broken, |record| record.spec.schedule.on_demand = true);
     let file = cluster.module(&Module::noter("night-watch", "1.0.0", "seen", "x"));
     cluster.aedile(
         0,

@@ -169,7 +169,7 @@ fn the_wait_outlasts_its_leader_and_a_disable_but_not_its_canary() {
 fn a_request_names_the_promotion_if_no_version_is_live() {
     let mut cluster = Cluster::new(Base, 4);
     cluster.deploy(&deleting("1.0.0", &key("job", "old")), |record| {
-        (record.schedule.on_demand, record.canary) = (true, 3);
+        (record.spec.schedule.on_demand, record.canary) = (true, 3);
     });
     cluster.leading("a", "");
     let request = cluster.json(6, "plugin run job --wait 1m")["request"].take();

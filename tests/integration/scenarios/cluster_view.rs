@@ -74,8 +74,8 @@ fn plugin_on_a_named_lease_is_reported_by_its_holder() {
     let b = serve(&mut cluster, "b", "");
     cluster.expect_lease("job", "sweeps");
     cluster.deploy(&Module::noter("job", "1.0.0", "ran", "1"), |record| {
-        record.lease = Some("sweeps".to_owned());
-        record.schedule.on_demand = true;
+        record.spec.lease = Some("sweeps".to_owned());
+        record.spec.schedule.on_demand = true;
     });
     cluster.plugin_on(&a.0, "job", |plugin| plugin.state == PluginState::Waiting);
     cluster.aedile(0, "lease step-down sweeps");

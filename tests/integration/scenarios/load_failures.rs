@@ -76,12 +76,12 @@ fn a_job_with_effects_never_falls_back_to_another_configuration() {
         let mut cluster = Cluster::new(Base, 4);
         let node = cluster.leading("a", "");
         cluster.deploy(&job("1.0.0", old_grant, 0), |record| {
-            record.config.insert("days".to_owned(), 90.into());
+            record.spec.config.insert("days".to_owned(), 90.into());
         });
         cluster.wait_for_value(&key("job", "ran"), "1.0.0");
         let next = job("2.0.0", new_grant, cluster.now().0 + 25_000);
         cluster.deploy(&next, |record| {
-            record.config.insert("days".to_owned(), days.into());
+            record.spec.config.insert("days".to_owned(), days.into());
         });
         assert_eq!(running_version(&mut cluster), meanwhile);
         cluster.terminate(&node);

@@ -272,7 +272,7 @@ fn a_request_that_has_ended_does_not_run_again() {
         cluster.fail_over_to(&standby);
         until_recorded(&mut cluster, 2);
         assert_eq!(
-            cluster.newest("job").unwrap().record.enabled,
+            cluster.newest("job").unwrap().record.spec.enabled,
             outcome == "succeeded"
         );
         cluster.aedile(0, "plugin enable job");

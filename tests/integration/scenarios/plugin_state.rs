@@ -40,7 +40,7 @@ fn refuses_the_state(plugin: &PluginStatus) -> bool {
 fn operator_lists_reads_sets_and_deletes_keys() {
     let mut cluster = Cluster::new(Base, 4);
     cluster.deploy(&job("1.0.0", 0, ""), |record| {
-        record.limits.kv_bytes = Some(4096)
+        record.spec.limits.kv_bytes = Some(4096)
     });
     cluster.put(&key("job-two", "cursor/a"), "other");
     for change in ["cursor/a -7", "cursor/b größe", "z 1"] {

@@ -180,7 +180,7 @@ fn a_run_continues_after_a_disable_a_swap_and_a_lease_change() {
     wait_for(&mut cluster, &id, "waiting");
     assert!(deploy(&mut cluster, &job("2.0.0")).contains("1 requested run waiting"));
     cluster.revise("job", Action::Set, |record| {
-        record.lease = Some("jobs".to_owned())
+        record.spec.lease = Some("jobs".to_owned())
     });
     cluster.aedile(0, "plugin enable job");
     wait_for(&mut cluster, &id, "running");

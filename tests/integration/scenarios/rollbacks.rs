@@ -130,7 +130,7 @@ fn idle_ticks_do_not_end_probation_even_across_leaders() {
     cluster.wait_for_value(&key("job", "ran"), "1.0.0");
     cluster.advance(secs(5));
     assert_eq!(cluster.json(0, "plugin show job")["on_probation"], false);
-    let schedule = cluster.newest("job").unwrap().record.schedule;
+    let schedule = cluster.newest("job").unwrap().record.spec.schedule;
     assert_eq!(schedule.interval_ms, Some(70_000));
 }
 

@@ -154,7 +154,9 @@ fn each_pass_is_a_run_even_after_a_named_lease() {
     let mut cluster = Cluster::new(Base, 4);
     let node = cluster.leading("a", "");
     cluster.expect_lease("job", "sweeps");
-    cluster.deploy(&job(""), |record| record.lease = Some("sweeps".to_owned()));
+    cluster.deploy(&job(""), |record| {
+        record.spec.lease = Some("sweeps".to_owned())
+    });
     cluster.wait_for_key(&key("job", "id"));
     cluster.terminate(&node);
     cluster.aedile(0, "plugin set job --lease shared");

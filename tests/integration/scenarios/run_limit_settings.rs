@@ -147,8 +147,8 @@ fn each_version_keeps_its_limits_whichever_release_changes_it() {
 #[test]
 fn an_embedders_revision_inherits_the_limits() {
     let mut cluster = limited();
-    let number = cluster.revise("job", Action::Set, |record| record.fenced = true);
-    let stored = control::run_limits(&cluster.state(), "job", number);
+    cluster.revise("job", Action::Set, |record| record.spec.fenced = true);
+    let stored = cluster.newest("job").unwrap().record.spec.run_limits;
     assert_eq!(json!(stored), limits(3, 2));
 }
 

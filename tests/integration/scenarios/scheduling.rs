@@ -192,7 +192,7 @@ fn only_a_crash_makes_an_interrupted_tick_use_up_an_attempt() {
     for (interruption, code) in [("step-down", 0), ("freeze", 0), ("stop", 0), ("crash", 6)] {
         let mut cluster = Cluster::new(Base, 4);
         let module = Module::of("job", "1.0.0", &["bucket.put"], WRITER);
-        cluster.deploy(&module, |record| record.schedule.on_demand = true);
+        cluster.deploy(&module, |record| record.spec.schedule.on_demand = true);
         let mut node = cluster.leading("a", "");
         cluster.set_latency(node.machine, Server::Bucket, secs(1));
         let asked = cluster.json(0, "plugin run job");
@@ -369,7 +369,7 @@ fn any_change_of_a_settings_file_ends_a_backoff() {
 fn a_request_outlasts_a_long_canary_without_a_live_version() {
     let mut cluster = Cluster::new(Base, 4);
     cluster.deploy(&job("1.0.0"), |record| {
-        record.schedule.on_demand = true;
+        record.spec.schedule.on_demand = true;
         record.canary = 12;
     });
     cluster.leading("a", "");

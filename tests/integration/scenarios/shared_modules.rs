@@ -22,7 +22,7 @@ fn add(cluster: &mut Cluster, name: &str, change: impl FnOnce(&mut Record)) {
         ..job()
     };
     cluster.deploy_stored(&named, |record| {
-        record.schedule.on_demand = true;
+        record.spec.schedule.on_demand = true;
         change(record);
     });
 }
@@ -131,7 +131,9 @@ fn a_loaded_module_does_not_vouch_for_another_name_size_or_grant() {
     let node = cluster.leading("a", "");
     add(&mut cluster, "other", |_| {});
     add(&mut cluster, "job.size", |record| stored(record).size += 1);
-    add(&mut cluster, "job.grant", |record| record.grants.clear());
+    add(&mut cluster, "job.grant", |record| {
+        record.spec.grants.clear()
+    });
     await_state(&mut cluster, &node, "other", is_refused);
     await_state(&mut cluster, &node, "job.size", is_refused);
     await_state(&mut cluster, &node, "job.grant", |state| {

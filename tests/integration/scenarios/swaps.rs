@@ -34,8 +34,9 @@ fn traefik_11119_random_swaps_with_kills_lose_and_repeat_nothing() {
         cluster.mark(10 + 3 * swap..13 + 3 * swap);
         let module = cleaner.variant(&(swap % 2).to_string());
         let revision = cluster.deploy(&module, |record| {
-            record.schedule.interval_ms = Some(100);
+            record.spec.schedule.interval_ms = Some(100);
             record
+                .spec
                 .config
                 .insert("objects-per-tick".to_owned(), (1 + swap % 3).into());
         });

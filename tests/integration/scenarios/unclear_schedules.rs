@@ -72,7 +72,7 @@ fn a_slip_is_refused_and_both_of_its_readings_are_accepted() {
 fn a_bundle_with_a_slip_is_imported_only_where_that_is_stored() {
     let mut cluster = Cluster::new(Base, 1);
     cluster.deploy(&Module::noter("job", "1.0.0", "note", "a"), |record| {
-        record.schedule.cron = Some(SLIP.to_owned());
+        record.spec.schedule.cron = Some(SLIP.to_owned());
     });
     cluster.aedile(0, "plugin export job DIR/job.tar");
     cluster.aedile(0, "plugin import DIR/job.tar");
@@ -85,8 +85,8 @@ fn a_stored_schedule_keeps_working() {
         let mut cluster = Cluster::new(Base, 1);
         apply(&mut cluster, 0, "schedule.interval = '1h'");
         cluster.revise(JOB, Action::Set, |record| {
-            record.schedule = Schedule::default();
-            record.schedule.cron = stored.map(str::to_owned);
+            record.spec.schedule = Schedule::default();
+            record.spec.schedule.cron = stored.map(str::to_owned);
         });
         let keys = stored.map(cron).unwrap_or_default();
         assert_eq!(

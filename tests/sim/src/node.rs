@@ -77,17 +77,26 @@ fn builtins(plan: &Plan) -> Vec<Builtin> {
         if plan.jobs && JOBS.contains(&name) {
             settings.enabled = true;
             settings.lease = leases(plan).remove(name);
-            settings.schedule.interval = Some(Duration::from_secs(5));
-            settings.schedule.jitter = Some(Duration::from_secs(1));
+            settings.schedule.interval_ms = Some(5_000);
+            settings.schedule.jitter_ms = Some(1_000);
         }
         match name {
             "kv-ttl" => {
                 let ttl = format!("{}s", SESSION_TTL.as_secs());
-                settings.config = serde_json::json!({"rules": [{"prefix": SESSIONS, "ttl": ttl}]});
+                settings.config = serde_json::from_value(
+                    serde_json::json!({"rules": [{"prefix": SESSIONS, "ttl": ttl}]}),
+                )
+                .expect("an object");
                 settings.kv_prefixes = vec![SESSIONS.to_owned()];
             }
-            "retention" => settings.config = topics::retention_rules(),
-            "scrub" => settings.config = serde_json::json!({"objects-per-tick": 5}),
+            "retention" => {
+                settings.config =
+                    serde_json::from_value(topics::retention_rules()).expect("an object")
+            }
+            "scrub" => {
+                settings.config = serde_json::from_value(serde_json::json!({"objects-per-tick": 5}))
+                    .expect("an object")
+            }
             _ => {}
         }
     });

@@ -168,8 +168,8 @@ async fn deploy(port: &Port, clock: &SharedClock, log: &Log, module: Module) -> 
         "0.1.0".to_owned(),
     );
     let manifest = node::shared_engine().inspect(bytes).ok()?.manifest;
-    record.grants = manifest.grants.iter().map(ToString::to_string).collect();
-    record.limits.commands = Some(20);
+    record.spec.grants = manifest.grants.iter().map(ToString::to_string).collect();
+    record.spec.limits.commands = Some(20);
     let written = control::write(log, name, previous, record).await;
     written.ok().map(drop)
 }

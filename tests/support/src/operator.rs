@@ -86,8 +86,8 @@ impl Operator {
         record.module = stored;
         record.version.clone_from(&module.version);
         for grant in &module.grants {
-            if !record.grants.contains(grant) {
-                record.grants.push(grant.clone());
+            if !record.spec.grants.contains(grant) {
+                record.spec.grants.push(grant.clone());
             }
         }
         record.canary = 0;

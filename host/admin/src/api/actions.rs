@@ -10,7 +10,7 @@ use aedile_ops::{
     Author, Change, Difference, Edit, Editor, Error, Outcome, no_preview, previewed_revision,
 };
 use aedile_runtime::plan::NotExercised;
-use aedile_runtime::{control, own_heartbeat, own_run_limits};
+use aedile_runtime::{control, own_heartbeat};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -207,9 +207,7 @@ pub(super) fn editor<'a>(
 ) -> Result<Editor<'a>, Problem> {
     require_plugin(app, name)?;
     let defaults = app.observer.builtin_defaults(name);
-    let run_limits = own_run_limits(&app.observer, name);
-    let editor = Editor::new(app.observer.log(), name, author, defaults)?;
-    Ok(editor.with_default_run_limits(run_limits))
+    Ok(Editor::new(app.observer.log(), name, author, defaults)?)
 }
 
 async fn apply(app: &AppState, name: &str, edit: Edit, body: EditRequest) -> ApiResult {

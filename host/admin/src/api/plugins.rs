@@ -6,9 +6,7 @@ use std::sync::Arc;
 use aedile_ops::overview::{Candidate, PluginVersions, Version};
 use aedile_ops::runs::HeldRun;
 use aedile_runtime::control::{self, ClusterPlugin, Damaged, Record, RunningSettings};
-use aedile_runtime::{
-    Heartbeat, JobHealth, PluginStatus, RunLimits, is_loaded, own_heartbeat, own_run_limits,
-};
+use aedile_runtime::{Heartbeat, JobHealth, PluginStatus, RunLimits, is_loaded, own_heartbeat};
 use axum::extract::{Extension, State};
 use axum::response::Response;
 use serde::Serialize;
@@ -37,16 +35,12 @@ struct Revision {
 }
 
 impl Revision {
-    fn new(
-        state: &aedile_state::State,
-        name: &str,
-        found: Result<control::Revision, Damaged>,
-    ) -> Self {
+    fn new(found: Result<control::Revision, Damaged>) -> Self {
         match found {
             Ok(found) => Self {
                 revision: Some(found.number),
+                run_limits: found.record.spec.run_limits,
                 record: Some(found.record),
-                run_limits: control::run_limits(state, name, found.number),
                 damaged: None,
             },
             Err(damaged) => Self {
@@ -114,18 +108,15 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             Some(_) => others.iter().find(|other| other.status.node == plugin.node),
         });
         let builtin = app.observer.builtin_defaults(&name);
-        let builtin = builtin
-            .as_ref()
-            .map(|record| (record, own_run_limits(&app.observer, &name)));
         let PluginVersions {
             live, candidate, ..
-        } = PluginVersions::of(state, &name, builtin, cluster);
+        } = PluginVersions::of(state, &name, builtin.as_ref(), cluster);
         Plugin {
             health: health.remove(&name),
             held: HeldRun::listed(state, &name),
             live,
             candidate,
-            newest: control::latest(state, &name).map(|found| Revision::new(state, &name, found)),
+            newest: control::latest(state, &name).map(|found| Revision::new(found)),
             here: own.plugin(&name).cloned(),
             cluster: cluster.cloned(),
             settings: node.and_then(|node| RunningSettings::of(state, node, &name)),
@@ -185,7 +176,7 @@ pub(super) async fn history(
     Ok(audience.show(History {
         revisions: revisions
             .into_iter()
-            .map(|found| Revision::new(&state, &name, found))
+            .map(|found| Revision::new(found))
             .collect(),
         plugin: name,
     }))

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use aedile_ops::{Deploy, FileSettings, default_run_limits};
-use aedile_runtime::source::{SettingsFile, read_with_defaults};
-use aedile_runtime::{PluginSettings, RunLimits};
+use aedile_runtime::source::SettingsFile;
+use aedile_runtime::{JobSpec, RunLimits};
 
 use crate::config::{Config, ConfigError, Source};
 use crate::settings;
@@ -17,15 +17,9 @@ pub(super) fn find(config: &Config, module: &Path) -> Option<SettingsFile> {
     }
 }
 
-pub(super) fn read(file: &SettingsFile) -> Result<(PluginSettings, RunLimits), ConfigError> {
-    read_from(file, RunLimits::default())
-}
-
-fn read_from(
-    file: &SettingsFile,
-    defaults: RunLimits,
-) -> Result<(PluginSettings, RunLimits), ConfigError> {
-    read_with_defaults(file, defaults).map_err(|error| ConfigError::Argument {
+/// `defaults` are the run limits that apply unless the file sets them.
+pub(super) fn read(file: &SettingsFile, defaults: RunLimits) -> Result<JobSpec, ConfigError> {
+    file.read(defaults).map_err(|error| ConfigError::Argument {
         what: file.path.display().to_string(),
         reason: error.to_string(),
     })
@@ -70,7 +64,6 @@ pub(super) fn for_deploy(
         );
         return Ok(None);
     }
-    let (settings, run_limits) = read_from(&file, default_run_limits(deploy))?;
-    let contents = FileSettings::new(&file.path, settings, explicit);
-    Ok(Some(contents.with_run_limits(run_limits)))
+    let spec = read(&file, default_run_limits(deploy))?;
+    Ok(Some(FileSettings::new(&file.path, spec, explicit)))
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use aedile_runtime::JobSpec;
 use aedile_runtime::control::module_of;
-use aedile_runtime::{PluginSettings, RunLimits};
 use aedile_storage::typo_distance;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -24,9 +24,7 @@ pub(crate) struct File {
     /// Values by the name of the setting.
     pub(crate) values: BTreeMap<&'static str, (String, Source)>,
     /// Settings of the built-in plugins by name.
-    pub(crate) plugins: BTreeMap<&'static str, PluginSettings>,
-    /// The run limits of those that have any.
-    pub(crate) run_limits: BTreeMap<String, RunLimits>,
+    pub(crate) plugins: BTreeMap<&'static str, JobSpec>,
     /// The databases and secrets that plugins may use.
     pub(super) tables: Tables,
     /// Warnings about the plugin settings.
@@ -225,7 +223,7 @@ fn plugins(
             ));
         }
         let has_key = |name: &str| table.iter().any(|(key, _)| key.get_ref().as_ref() == name);
-        let (mut settings, run_limits) = toml::to_string(&plain(table))
+        let mut settings = toml::to_string(&plain(table))
             .map_err(|error| error.to_string())
             .and_then(|text| {
                 for warning in aedile_runtime::source::settings_warnings(&text) {
@@ -233,8 +231,7 @@ fn plugins(
                     file.warnings
                         .push(format!("{place}: [plugins.{known}]: {warning}"));
                 }
-                aedile_runtime::source::parse_settings_with_run_limits(&text)
-                    .map_err(|error| error.to_string())
+                aedile_runtime::source::parse_settings(&text).map_err(|error| error.to_string())
             })
             .map_err(|reason| ConfigError::Line {
                 path: at.path.to_owned(),
@@ -245,9 +242,6 @@ fn plugins(
             settings.enabled = builtins::on_by_default(known);
         }
         file.plugins.insert(known, settings);
-        if !run_limits.is_empty() {
-            file.run_limits.insert(known.to_owned(), run_limits);
-        }
     }
     Ok(())
 }
@@ -420,7 +414,7 @@ mod tests {
         .expect("valid");
         let cleaner = &file.plugins["cleaner"];
         assert!(!cleaner.enabled);
-        assert_eq!(cleaner.schedule.interval, Some(Duration::from_secs(5)));
+        assert_eq!(cleaner.schedule.interval(), Some(Duration::from_secs(5)));
     }
 
     #[test]

@@ -30,7 +30,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{OrphanOptions, PluginSettings, RunLimits, SecretAccess, Services};
+use aedile_runtime::{JobSpec, OrphanOptions, SecretAccess, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -62,9 +62,7 @@ pub fn check_file(path: &Path, text: &str) -> anyhow::Result<()> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Config {
     values: BTreeMap<&'static str, (String, Source)>,
-    plugins: BTreeMap<&'static str, PluginSettings>,
-    /// The run limits of the built-in plugins that have any.
-    pub(crate) run_limits: BTreeMap<String, RunLimits>,
+    plugins: BTreeMap<&'static str, JobSpec>,
     tables: Tables,
     file: Option<PathBuf>,
     credentials: Option<PathBuf>,
@@ -120,7 +118,6 @@ impl Config {
         let mut config = Self {
             values: file.values,
             plugins: file.plugins,
-            run_limits: file.run_limits,
             tables: file.tables,
             file: path,
             credentials: machine.credentials,
@@ -342,7 +339,6 @@ impl Config {
         for builtin in &mut services.standby {
             builtin.settings = self.plugin(&builtin.name);
         }
-        services.builtin_run_limits.clone_from(&self.run_limits);
         services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
         services.version_grace = self.grace(settings::VERSION_GRACE)?;
         services.wal_version_grace = self.grace(settings::WAL_VERSION_GRACE)?;
@@ -507,14 +503,11 @@ impl Config {
     }
 
     /// The settings of a built-in plugin.
-    pub(crate) fn plugin(&self, name: &str) -> PluginSettings {
-        self.plugins
-            .get(name)
-            .cloned()
-            .unwrap_or_else(|| PluginSettings {
-                enabled: builtins::on_by_default(name),
-                ..PluginSettings::default()
-            })
+    pub(crate) fn plugin(&self, name: &str) -> JobSpec {
+        self.plugins.get(name).cloned().unwrap_or_else(|| JobSpec {
+            enabled: builtins::on_by_default(name),
+            ..JobSpec::default()
+        })
     }
 
     /// Whether the configuration file has a section for a built-in plugin.
@@ -523,7 +516,7 @@ impl Config {
     }
 
     /// Overrides a built-in plugin's settings as if the file had them.
-    pub(crate) fn set_plugin(&mut self, name: &str, settings: PluginSettings) {
+    pub(crate) fn set_plugin(&mut self, name: &str, settings: JobSpec) {
         self.plugins.extend(
             builtins::names()
                 .find(|known| *known == name)

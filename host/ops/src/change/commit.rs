@@ -2,7 +2,6 @@
 
 use aedile_clock::{Mutant, mutant};
 use aedile_log::{HealthRows, HealthTable};
-use aedile_runtime::RunLimits;
 use aedile_runtime::control::{
     self, Action, ControlError, KnownFacts, Record, Repetition, Revision, Versions, WriteOptions,
     WriteOutcome, inherit_last_run, last_begun_time, last_run_time, missing_grants,
@@ -11,8 +10,7 @@ use aedile_runtime::control::{
 
 use crate::change::module_use::Reservation;
 use crate::change::repeats;
-use crate::change::version_settings::VersionSettings;
-use crate::{Conflict, Editor, Error, Outcome, Report};
+use crate::{Conflict, Editor, Error, Outcome, Report, differences};
 
 impl Editor<'_> {
     /// The plugin's versions. Read [`Editor::current`] first, so that a later change loses the race.
@@ -29,25 +27,9 @@ impl Editor<'_> {
             (requested.or_else(|| requested_grants(state, self.name, record)))
                 .is_none_or(|requested| missing_grants(&requested, record).is_empty())
         };
-        let drafts = report
-            .live_draft
-            .iter()
-            .map(|live| &live.record)
-            .chain([&report.record]);
+        let drafts = report.live_draft.iter().chain([&report.record]);
         let drafts: Vec<_> = drafts.map(|record| (record, is_approved(record))).collect();
         Versions::after(state, self.name, self.defaults.as_ref(), &drafts)
-    }
-
-    /// The settings of one of the [versions after](Self::versions_after) a draft.
-    fn drafted_settings(&self, report: &Report, version: Revision) -> VersionSettings {
-        let Revision { number, record } = version;
-        let follows = report.follows.unwrap_or_default();
-        let run_limits = match &report.live_draft {
-            _ if number <= follows => return self.settings(number, record),
-            Some(live) if number == follows + 1 => live.run_limits,
-            _ => report.run_limits,
-        };
-        VersionSettings { record, run_limits }
     }
 
     /// Adds to a draft what it alters for the live version, and what becomes of a candidate.
@@ -57,19 +39,17 @@ impl Editor<'_> {
             .candidate
             .and(after.live.as_ref())
             .map(|live| live.number);
-        let live = before
-            .live
-            .map(|live| self.settings(live.number, live.record));
-        let next = after.live.map(|next| self.drafted_settings(report, next));
+        let live = before.live.map(|live| live.record);
+        let next = after.live.map(|next| next.record);
         let removed = live.clone().map(|mut live| {
-            live.record.removed = true;
+            live.removed = true;
             live
         });
         let next = next.or(removed);
         if let Some(next) = &next
             && !mutant(Mutant::HidesLiveChanges)
         {
-            report.live_changes = next.differences_from(live.as_ref());
+            report.live_changes = differences(live.as_ref(), Some(next));
         }
         if let Some(next) = &next
             && !self.is_idempotent(report, next)
@@ -85,18 +65,16 @@ impl Editor<'_> {
         report.had_candidate = before.candidate.is_some();
         report.had_live_version = live.is_some();
         if let (Some(live), Some(next)) = (&live, &next) {
+            let previous = report.previous.as_ref().and_then(Option::as_ref);
             report
                 .notes
-                .extend(dropped_limits(report.previous_run_limits, &report.record));
-            let has_attempts = live
-                .run_limits
-                .attempts
-                .or(next.run_limits.attempts)
-                .is_some();
-            let schedule = &next.record.schedule;
+                .extend(previous.and_then(|previous| dropped_limits(previous, &report.record)));
+            let has_attempts =
+                live.spec.run_limits.attempts.is_some() || next.spec.run_limits.attempts.is_some();
+            let schedule = &next.spec.schedule;
             let rests = report.rests_since.is_some() && !schedule.on_demand;
             let waits = has_attempts && (rests || schedule.cron.is_some());
-            let is_running = next.record.enabled && !next.record.removed;
+            let is_running = next.spec.enabled && !next.removed;
             if waits && is_running && self.may_have_failed().await {
                 let remedy = repeats::remedy(&self.log.view().state, self.name);
                 report.notes.push(format!(
@@ -115,9 +93,8 @@ impl Editor<'_> {
     }
 
     /// Whether the work of a version after this draft may be done again unasked.
-    pub(crate) fn is_idempotent(&self, report: &Report, version: &VersionSettings) -> bool {
-        let VersionSettings { record, run_limits } = version;
-        let mut repetition = Repetition::of(&self.log.view().state, self.name, record, *run_limits);
+    pub(crate) fn is_idempotent(&self, report: &Report, record: &Record) -> bool {
+        let mut repetition = Repetition::of(&self.log.view().state, self.name, record);
         repetition.is_declared |= report.idempotent_module && record.module == report.record.module;
         repetition.is_harmless()
     }
@@ -175,10 +152,7 @@ impl Editor<'_> {
     /// interruption only withdraws the candidate.
     async fn commit(&self, mut report: Report) -> Result<Report, Error> {
         let mut follows = report.follows.take().unwrap_or_default();
-        report.previous = None;
-        report.previous_run_limits = RunLimits::default();
-        report.first_tick = None;
-        report.preflight.take_if(|_| !report.needs_preview);
+        report.forget_dry_run();
         // No run may come before this write.
         if let Some(former) = &report.predecessor
             && let Some(inherit) = inherit_last_run(&self.log.view().state, self.name, former)
@@ -186,9 +160,7 @@ impl Editor<'_> {
             write_keys(self.log, vec![inherit]).await?;
         }
         if let Some(live) = report.live_draft.take() {
-            let mut options = WriteOptions::default();
-            options.run_limits = Some(live.run_limits);
-            match write_revision(self.log, self.name, follows, live.record, options).await? {
+            match control::write(self.log, self.name, follows, live).await? {
                 WriteOutcome::Written { number } => {
                     (follows, report.live_revision) = (number, Some(number))
                 }
@@ -196,17 +168,18 @@ impl Editor<'_> {
                 WriteOutcome::Lost { winner } => return Err(conflict(report, *winner)),
             }
         }
-        let mut options = WriteOptions::default();
-        options.requests = report
-            .needs_approval
-            .as_ref()
-            .map(|_| &report.requested[..]);
-        options.idempotent_module = report.idempotent_module;
-        options.reloads = report.reloads;
-        options.group = report.group.as_deref();
-        options.run_limits = Some(report.run_limits);
         let approved = report.held.as_ref().filter(|_| report.approves);
-        options.approval = approved.map(|held| held.value.as_bytes());
+        let options = WriteOptions {
+            requests: report
+                .needs_approval
+                .as_ref()
+                .map(|_| &report.requested[..]),
+            idempotent_module: report.idempotent_module,
+            reloads: report.reloads,
+            group: report.group.as_deref(),
+            approval: approved.map(|held| held.value.as_bytes()),
+            ..WriteOptions::default()
+        };
         let written =
             write_revision(self.log, self.name, follows, report.record.clone(), options).await;
         (report.outcome, report.revision) = match (written, report.live_revision) {
@@ -237,7 +210,7 @@ impl Editor<'_> {
         if let (Outcome::Written, Some(number)) = (report.outcome, report.revision)
             && let Some(Ok(stored)) = control::revision(&self.log.view().state, self.name, number)
         {
-            report.record = stored.record;
+            report.set_record(stored.record);
         }
         if report.record.action == Action::Remove
             && let Err(error) = Box::pin(record_cancellations(self.log, self.name)).await
@@ -257,7 +230,10 @@ fn conflict(attempt: Report, winner: Result<Revision, control::Damaged>) -> Erro
 }
 
 /// A note if the deadline in `before` has no meaning for the schedule of `after`.
-fn dropped_limits(before: RunLimits, after: &Record) -> Option<String> {
-    let kept = before.applicable_to(&after.schedule.settings());
-    (kept != before).then(|| "`deadline` is cleared, because it needs a cron schedule".to_owned())
+fn dropped_limits(before: &Record, after: &Record) -> Option<String> {
+    let limits = before.spec.run_limits;
+    if limits.applicable_to(&after.spec.schedule) == limits {
+        return None;
+    }
+    Some("`deadline` is cleared, because it needs a cron schedule".to_owned())
 }

@@ -6,13 +6,13 @@ use aedile_runtime::control::{self, Action, Record, Revision, is_pruning};
 use aedile_state::State;
 
 use crate::change::revoke::KEY_PREFIX;
-use crate::change::version_settings::VersionSettings;
+use crate::differences;
 
 /// The revisions of a job's current deployment, newest first. A removal ends a deployment, unless a
 /// jobs file made it.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    revisions: Vec<(Revision, VersionSettings)>,
+    revisions: Vec<Revision>,
     /// The permissions of each.
     permissions: Vec<BTreeSet<String>>,
     /// Whether earlier ones are pruned or unreadable.
@@ -38,9 +38,11 @@ pub(crate) fn permissions(grants: &[String], kv_prefixes: &[String]) -> Vec<Stri
 
 /// Gives a pruned job that returns the disable and the revocations that its `removal` had.
 pub(crate) fn keep_restrictions(record: &mut Record, removal: &Record) {
-    record.enabled &= removal.enabled;
-    record.grants.retain(|grant| removal.grants.contains(grant));
-    (record.kv_prefixes).retain(|prefix| removal.kv_prefixes.contains(prefix));
+    let (spec, left) = (&mut record.spec, &removal.spec);
+    spec.enabled &= left.enabled;
+    spec.grants.retain(|grant| left.grants.contains(grant));
+    spec.kv_prefixes
+        .retain(|prefix| left.kv_prefixes.contains(prefix));
 }
 
 impl History {
@@ -54,27 +56,21 @@ impl History {
         let stored = stored.skip_while(|revision| {
             next == Action::Rollback && revision.as_ref().is_ok_and(|last| last.record.removed)
         });
-        let revisions = stored.map(|revision| {
-            let revision = revision.ok()?;
-            Some((
-                revision.clone(),
-                VersionSettings::of(state, name, revision, None),
-            ))
-        });
+        let revisions = stored.map(Result::ok);
         let first = control::first_number(state, name);
         Self::new(revisions, first, |number| is_pruning(state, name, number))
     }
 
     /// `None` stands for an unreadable revision, and `first` is the oldest one's number.
     fn new(
-        stored: impl Iterator<Item = Option<(Revision, VersionSettings)>>,
+        stored: impl Iterator<Item = Option<Revision>>,
         first: u64,
         is_pruning: impl Fn(u64) -> bool,
     ) -> Self {
         let mut history = Self::default();
         let mut later = None;
         for entry in stored {
-            let Some((revision, settings)) = entry else {
+            let Some(revision) = entry else {
                 history.is_incomplete = true;
                 continue;
             };
@@ -83,9 +79,10 @@ impl History {
                 (true, true) => {}
                 (true, false) if !is_pruning(revision.number) => return history,
                 _ => {
-                    let held = permissions(&settings.record.grants, &settings.record.kv_prefixes);
+                    let spec = &revision.record.spec;
+                    let held = permissions(&spec.grants, &spec.kv_prefixes);
                     history.permissions.push(held.into_iter().collect());
-                    history.revisions.push((revision, settings));
+                    history.revisions.push(revision);
                 }
             }
         }
@@ -94,28 +91,20 @@ impl History {
     }
 
     /// Each revision with the one before it, if that is known.
-    fn steps(
-        &self,
-    ) -> impl Iterator<Item = (&Revision, &VersionSettings, Option<&VersionSettings>)> {
-        let earlier = self
-            .revisions
-            .iter()
-            .skip(1)
-            .map(|(_, settings)| Some(settings));
-        let steps = self.revisions.iter().zip(earlier.chain([None]));
-        steps.map(|((revision, after), before)| (revision, after, before))
+    fn steps(&self) -> impl Iterator<Item = (&Revision, Option<&Record>)> {
+        let earlier = self.revisions.iter().skip(1);
+        let earlier = earlier.map(|revision| Some(&revision.record));
+        self.revisions.iter().zip(earlier.chain([None]))
     }
 
     /// The steps since the last deploy that went live, which is a later decision than those before it.
-    fn steps_since_deploy(
-        &self,
-    ) -> impl Iterator<Item = (&Revision, &VersionSettings, Option<&VersionSettings>)> {
+    fn steps_since_deploy(&self) -> impl Iterator<Item = (&Revision, Option<&Record>)> {
         let goes_live = |record: &Record| match record.action {
             Action::Deploy | Action::Import | Action::Reset => record.canary == 0,
             action => action == Action::Promote,
         };
         self.steps()
-            .take_while(move |(revision, ..)| !goes_live(&revision.record))
+            .take_while(move |(revision, _)| !goes_live(&revision.record))
     }
 
     pub(crate) fn lack(&self, permission: &str) -> Lack<'_> {
@@ -123,12 +112,12 @@ impl History {
             (self.permissions.get(position)).is_some_and(|held| held.contains(permission))
         };
         let latest = self.revisions.first();
-        if latest.is_some_and(|(latest, _)| latest.record.removed) && holds(0) {
+        if latest.is_some_and(|latest| latest.record.removed) && holds(0) {
             return Lack::NotRevoked;
         }
         let mut revisions = self.revisions.iter().enumerate();
         match revisions.find(|(position, _)| !holds(*position) && holds(position + 1)) {
-            Some((_, (revision, _))) if revision.record.action == Action::Revoke => {
+            Some((_, revision)) if revision.record.action == Action::Revoke => {
                 Lack::Revoked(revision)
             }
             None if self.is_incomplete => Lack::Unknown,
@@ -139,35 +128,34 @@ impl History {
 
     /// The revision that disabled the job.
     pub(crate) fn disabling(&self) -> Option<&Revision> {
-        let disabled = self.revisions.iter().map(|(revision, _)| revision);
+        let disabled = self.revisions.iter();
         let oldest = disabled
-            .take_while(|revision| !revision.record.enabled)
+            .take_while(|revision| !revision.record.spec.enabled)
             .last()?;
         (oldest.record.action == Action::Disable || !self.is_incomplete).then_some(oldest)
     }
 
     /// The latest `set` since the last deploy. One that only joined a group does not count.
     pub(crate) fn last_set(&self) -> Option<&Revision> {
-        let found = self.steps_since_deploy().find(|(revision, after, before)| {
+        let found = self.steps_since_deploy().find(|(revision, before)| {
             revision.record.action == Action::Set
-                && before.is_none_or(|before| !before.same_setting(after))
+                && before.is_none_or(|before| !before.same_setting(&revision.record))
         });
-        found.map(|(revision, ..)| revision)
+        found.map(|(revision, _)| revision)
     }
 
     /// The latest rollback of a live version since the last deploy.
     pub(crate) fn last_rollback(&self) -> Option<&Revision> {
         let steps = self.steps_since_deploy();
-        let of_live =
-            steps.filter(|(.., before)| before.is_none_or(|revision| revision.record.canary == 0));
-        let mut revisions = of_live.map(|(revision, ..)| revision);
+        let of_live = steps.filter(|(_, before)| before.is_none_or(|before| before.canary == 0));
+        let mut revisions = of_live.map(|(revision, _)| revision);
         revisions.find(|revision| revision.record.action == Action::Rollback)
     }
 
     /// The last settings of a job that is pruned.
-    pub(crate) fn before_pruning(&self) -> Option<&VersionSettings> {
+    pub(crate) fn before_pruning(&self) -> Option<&Record> {
         match &self.revisions[..] {
-            [(latest, _), (_, settings), ..] if latest.record.removed => Some(settings),
+            [latest, before, ..] if latest.record.removed => Some(&before.record),
             _ => None,
         }
     }
@@ -175,20 +163,16 @@ impl History {
     /// Whether no earlier revision is known.
     pub(crate) fn begins_with(&self, revision: &Revision) -> bool {
         let oldest = self.revisions.last();
-        oldest.is_some_and(|(oldest, _)| oldest.number == revision.number)
+        oldest.is_some_and(|oldest| oldest.number == revision.number)
     }
 
     /// The rollback that replacing `live` with `next` would undo.
     ///
     /// It would if `next` brings back every part of the module and the configuration that the rollback
     /// changed or, if it changed neither, every other setting. A fix differs in at least one of them.
-    pub(crate) fn undone_rollback(
-        &self,
-        live: &VersionSettings,
-        next: &VersionSettings,
-    ) -> Option<&Revision> {
+    pub(crate) fn undone_rollback(&self, live: &Record, next: &Record) -> Option<&Revision> {
         let pending = changed_keys(live, next);
-        let is_undone = |after: &VersionSettings, before: Option<&VersionSettings>| {
+        let is_undone = |after: &Record, before: Option<&Record>| {
             let Some(before) = before else {
                 // What it gave up has been pruned.
                 return !pending.is_empty();
@@ -202,10 +186,10 @@ impl History {
                 && !undone.iter().any(|key| differing.contains(key))
         };
         let mut steps = self.steps_since_deploy();
-        let found = steps.find(|(revision, after, before)| {
-            revision.record.action == Action::Rollback && is_undone(after, *before)
+        let found = steps.find(|(revision, before)| {
+            revision.record.action == Action::Rollback && is_undone(&revision.record, *before)
         });
-        found.map(|(revision, ..)| revision)
+        found.map(|(revision, _)| revision)
     }
 }
 
@@ -214,7 +198,7 @@ fn is_behaviour(key: &str) -> bool {
 }
 
 /// The settings that differ, among those that an entry replaces.
-fn changed_keys(one: &VersionSettings, other: &VersionSettings) -> Vec<String> {
+fn changed_keys(one: &Record, other: &Record) -> Vec<String> {
     let is_replaced = |key: &String| {
         let table = key.split('.').next().unwrap_or_default();
         is_behaviour(key)
@@ -223,8 +207,8 @@ fn changed_keys(one: &VersionSettings, other: &VersionSettings) -> Vec<String> {
                 "schedule" | "limits" | "lease" | "fenced" | "idempotent"
             )
     };
-    let differences = other.differences_from(Some(one)).into_iter();
-    differences
+    differences(Some(one), Some(other))
+        .into_iter()
         .map(|change| change.key)
         .filter(is_replaced)
         .collect()
@@ -238,27 +222,30 @@ mod tests {
 
     /// A word is an action, a colon, a TTL and an interval of one digit each, and marks: `g` for a
     /// grant, `d` for disabled, `c` for a canary and `p` for a removal by a file.
-    fn settings(word: &str) -> VersionSettings {
+    fn settings(word: &str) -> Record {
         let (action, rest) = word.split_once(':').unwrap_or(("deploy", word));
         let action = serde_json::from_value(action.into()).expect("an action");
         let mut record = Record::new(action, ModuleRef::Embedded, String::new());
-        record.config.insert("ttl".to_owned(), rest[..1].into());
-        record.schedule.interval_ms = rest[1..2].parse().ok();
         record
+            .spec
+            .config
+            .insert("ttl".to_owned(), rest[..1].into());
+        record.spec.schedule.interval_ms = rest[1..2].parse().ok();
+        record
+            .spec
             .grants
             .extend(rest.contains('g').then(|| "http.send".to_owned()));
-        record.enabled = !rest.contains('d');
+        record.spec.enabled = !rest.contains('d');
         record.canary = rest.contains('c').into();
         record.removed = action == Action::Remove;
-        record.into()
+        record
     }
 
     /// The oldest revision comes first, and has the number `first`.
     fn history(words: &str, first: u64) -> History {
         let revisions = words.split(' ').zip(first..).map(|(word, number)| {
-            let settings = settings(word);
-            let record = settings.record.clone();
-            Some((Revision { number, record }, settings))
+            let record = settings(word);
+            Some(Revision { number, record })
         });
         let is_pruning = |number| {
             (words.split(' ').zip(first..)).any(|(word, own)| own == number && word.ends_with('p'))

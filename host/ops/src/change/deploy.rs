@@ -4,11 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_engine::{EngineOptions, Grant};
+use aedile_runtime::RunLimits;
 use aedile_runtime::archive::{Lineage, REHEARSAL};
 use aedile_runtime::control::{
-    self, Action, ModuleRef, Record, instance_name, instance_of, state_version, waiting_runs,
+    self, Action, ModuleRef, Record, Schedule, instance_name, instance_of, state_version,
+    waiting_runs,
 };
-use aedile_runtime::{RunLimits, ScheduleSettings};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 
@@ -21,13 +22,12 @@ use crate::change::preflight::try_once;
 use crate::change::report::{VersionRole, added_destructive};
 use crate::change::rollout;
 use crate::change::schedule::{Origin, UnclearSchedule};
-use crate::change::version_settings::VersionSettings;
 use crate::standalone::admission::check_upload;
 use crate::{Cluster, Deploy, Editor, Error, Grants, Import, Outcome, Report};
 
 /// The field of an exported record that has an instance's suffix.
 pub(crate) const EXPORTED_INSTANCE: &str = "instance";
-/// The field of an exported record that has its run limits. Releases up to 0.1.3 ignore it.
+/// The field of an exported record that has its run limits.
 pub(crate) const EXPORTED_RUN_LIMITS: &str = "run_limits";
 
 /// The note of a deploy with `--force`.
@@ -79,7 +79,7 @@ impl Upload {
             .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
         run_limits
             .unwrap_or_default()
-            .check(&record.schedule.settings())
+            .check(&record.spec.schedule)
             .map_err(|error| bad(format!("record.json: {error}")))?;
         let digest = sha256_hex(&bundle.module);
         let named = record.module.digest().unwrap_or("a built-in module");
@@ -222,32 +222,26 @@ impl Upload {
     }
 
     /// The settings that the deploy starts from; `None` for a new plugin.
-    pub(crate) fn base(&self, editor: &Editor<'_>) -> Result<Option<VersionSettings>, Error> {
+    pub(crate) fn base(&self, editor: &Editor<'_>) -> Result<Option<Record>, Error> {
         let current = editor.current()?;
         let role = self
             .request
             .canary
             .map_or(VersionRole::Live, |_| VersionRole::Candidate);
-        let latest = current
-            .record
-            .map(|record| editor.settings(current.previous, record));
-        Ok(editor.base(self.module.digest(), role).or(latest))
+        Ok(editor.base(self.module.digest(), role).or(current.record))
     }
 
     /// Drafts the revision without running the module.
     pub(crate) fn outline(&self, editor: &Editor<'_>) -> Result<Report, Error> {
         let (name, requested) = (self.name(), self.requested());
         let current = editor.current()?;
-        let latest = current
-            .record
-            .map(|record| editor.settings(current.previous, record));
         let base = self.base(editor)?;
-        let before = base.as_ref().map(|base| &base.record);
+        let before = base.as_ref();
         let file = self.request.settings_file.as_ref();
         let file = file.filter(|file| file.applies(editor, before));
-        let next = self.settings(editor, base.as_ref(), file)?;
-        self.check_schedule(editor, before, &next.record)?;
-        let previous = latest.filter(|_| current.previous > 0);
+        let next = self.settings(editor, before, file)?;
+        self.check_schedule(editor, before, &next)?;
+        let previous = current.record.filter(|_| current.previous > 0);
         let mut report = Report::draft(name, current.previous, previous, next);
         let missing = control::missing_grants(requested, &report.record);
         report.needs_approval = Some(missing.iter().map(ToString::to_string).collect());
@@ -275,8 +269,8 @@ impl Upload {
             report
                 .notes
                 .push(format!("signature {}", self.module.verdict));
-            let mut withheld = imported.grants.clone();
-            withheld.retain(|grant| !report.record.grants.contains(grant));
+            let mut withheld = imported.spec.grants.clone();
+            withheld.retain(|grant| !report.record.spec.grants.contains(grant));
             if !withheld.is_empty() {
                 let note = format!("destructive grants not imported: {}", withheld.join(", "));
                 report.notes.push(note);
@@ -288,10 +282,9 @@ impl Upload {
     fn settings(
         &self,
         editor: &Editor<'_>,
-        base: Option<&VersionSettings>,
+        before: Option<&Record>,
         file: Option<&FileSettings>,
-    ) -> Result<VersionSettings, Error> {
-        let before = base.map(|base| &base.record);
+    ) -> Result<Record, Error> {
         let request = &self.request;
         let mut record = match self.imported.clone() {
             Some(imported) => editor.attribute(adopt(imported, before), Action::Import),
@@ -309,33 +302,38 @@ impl Upload {
                 .version
                 .clone_from(&self.module.inspection.manifest.version);
         }
-        request.grants.add_to(&mut record)?;
-        let inherited = base.map(|base| base.run_limits);
-        let run_limits = self.imported_run_limits.or(inherited).unwrap_or_else(|| {
-            let schedule = ScheduleSettings {
-                on_demand: request.settings.on_demand == Some(true),
-                ..ScheduleSettings::default()
-            };
-            let defaults = self.module.location.default_run_limits(self.name());
-            defaults.as_defaults_for(&schedule)
-        });
-        let mut next = VersionSettings { record, run_limits };
+        request.grants.add_to(&mut record.spec)?;
+        record.spec.run_limits = self.run_limits(before);
         if let Some(file) = file {
-            file.apply(self.name(), &mut next)?;
+            file.apply(self.name(), &mut record.spec)?;
         }
         if let Some(entry) = &self.entry {
             entry
-                .replace_settings(self.name(), &mut next)
+                .replace_settings(self.name(), &mut record.spec)
                 .map_err(Error::setting("lease"))?;
         }
-        request.settings.apply(self.name(), &mut next)?;
+        request.settings.apply(self.name(), &mut record.spec)?;
         if self.imported.is_none() {
-            next.record.canary =
-                canary(request.canary, base, &next).map_err(Error::setting("canary"))?;
+            record.canary =
+                canary(request.canary, before, &record).map_err(Error::setting("canary"))?;
         }
         let overridden = request.settings != crate::Settings::default();
-        file_settings::mark(&mut next.record, file.is_some() && !overridden);
-        Ok(next)
+        file_settings::mark(&mut record, file.is_some() && !overridden);
+        Ok(record)
+    }
+
+    /// The run limits that the deploy starts from: its bundle's, its job's, or its module's.
+    fn run_limits(&self, before: Option<&Record>) -> RunLimits {
+        let inherited = before.map(|before| before.spec.run_limits);
+        if let Some(limits) = self.imported_run_limits.or(inherited) {
+            return limits;
+        }
+        let schedule = Schedule {
+            on_demand: self.request.settings.on_demand == Some(true),
+            ..Schedule::default()
+        };
+        let defaults = self.module.location.default_run_limits(self.name());
+        defaults.as_defaults_for(&schedule)
     }
 
     /// Refuses an unclear schedule, unless the live version has it, or the one that the deploy starts from.
@@ -346,7 +344,7 @@ impl Upload {
         record: &Record,
     ) -> Result<(), Error> {
         let live = editor.versions().live.map(|live| live.record);
-        let stored = live.iter().chain(base).map(|stored| &stored.schedule);
+        let stored = live.iter().chain(base).map(|stored| &stored.spec.schedule);
         let origin = match (&self.imported, &self.request.settings.cron) {
             (Some(_), _) => Origin::Bundle,
             (None, Some(_)) => Origin::Setting,
@@ -415,19 +413,13 @@ impl Upload {
 }
 
 /// The new revision's canary runs. `next` still has the count of `before`.
-fn canary(
-    ticks: Option<u32>,
-    before: Option<&VersionSettings>,
-    next: &VersionSettings,
-) -> Result<u32, String> {
+fn canary(ticks: Option<u32>, before: Option<&Record>, next: &Record) -> Result<u32, String> {
     match (ticks, before) {
         (Some(0 | 10_001..), _) => Err("must be from 1 to 10000 runs".to_owned()),
         (Some(_), None) => Err("a first deploy cannot be a canary; omit this setting".to_owned()),
         // The module is already running, or is already the canary.
-        (_, Some(before)) if next.same_setting(before) => Ok(before.record.canary),
-        (None, Some(before)) if next.record.module == before.record.module => {
-            Ok(before.record.canary)
-        }
+        (_, Some(before)) if next.same_setting(before) => Ok(before.canary),
+        (None, Some(before)) if next.module == before.module => Ok(before.canary),
         _ => Ok(ticks.unwrap_or(0)),
     }
 }
@@ -435,15 +427,15 @@ fn canary(
 /// Adopts another cluster's record, except for what this cluster's operators must decide:
 /// the grants that need consent, the lease, and whether the plugin is enabled.
 fn adopt(mut record: Record, before: Option<&Record>) -> Record {
-    record.grants.retain(|name| {
+    record.spec.grants.retain(|name| {
         name.parse()
             .is_ok_and(|grant: Grant| !grant.needs_consent())
-            || before.is_some_and(|before| before.grants.contains(name))
+            || before.is_some_and(|before| before.spec.grants.contains(name))
     });
     record.canary = 0;
     record.removed = false;
-    record.enabled = before.is_none_or(|before| before.enabled);
-    record.lease = before.and_then(|before| before.lease.clone());
+    record.spec.enabled = before.is_none_or(|before| before.spec.enabled);
+    record.spec.lease = before.and_then(|before| before.spec.lease.clone());
     record
 }
 
@@ -453,26 +445,29 @@ mod tests {
 
     fn record(grants: &[&str]) -> Record {
         let mut record = Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
-        record.grants = grants.iter().map(|&grant| grant.to_owned()).collect();
+        record.spec.grants = grants.iter().map(|&grant| grant.to_owned()).collect();
         record
     }
 
     #[test]
     fn import_drops_destructive_grants_unless_already_granted() {
         let grants = ["state", "commands.put-kv", "commands.trim-stream", "bogus"];
-        assert_eq!(adopt(record(&grants), None).grants, grants[..2]);
+        assert_eq!(adopt(record(&grants), None).spec.grants, grants[..2]);
         let before = record(&["commands.trim-stream"]);
-        assert_eq!(adopt(record(&grants), Some(&before)).grants, grants[..3]);
+        assert_eq!(
+            adopt(record(&grants), Some(&before)).spec.grants,
+            grants[..3]
+        );
     }
 
     #[test]
     fn import_keeps_the_local_enabled_state() {
         let mut stopped = record(&[]);
-        stopped.enabled = false;
+        stopped.spec.enabled = false;
         stopped.canary = 7;
         stopped.removed = true;
         let first = adopt(stopped.clone(), None);
-        assert!(first.enabled && first.canary == 0 && !first.removed);
-        assert!(!adopt(record(&[]), Some(&stopped)).enabled);
+        assert!(first.spec.enabled && first.canary == 0 && !first.removed);
+        assert!(!adopt(record(&[]), Some(&stopped)).spec.enabled);
     }
 }

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aedile_runtime::control::Record;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
-
-use crate::change::version_settings::VersionSettings;
 
 /// Fields that describe the change rather than the settings.
 const AUDIT_FIELDS: [&str; 5] = ["action", "who", "why", "at_ms", "of"];
@@ -25,18 +24,8 @@ pub struct Difference {
     pub after: Value,
 }
 
-impl VersionSettings {
-    /// Every setting that differs, in the order of their paths.
-    pub fn differences_from(&self, before: Option<&Self>) -> Vec<Difference> {
-        differences(before, Some(self))
-    }
-}
-
-/// The same for two versions, of which either may be absent.
-pub(crate) fn differences(
-    before: Option<&VersionSettings>,
-    after: Option<&VersionSettings>,
-) -> Vec<Difference> {
+/// Every setting that differs between two versions, in the order of their paths. Either may be absent.
+pub fn differences(before: Option<&Record>, after: Option<&Record>) -> Vec<Difference> {
     let before = before.map(settings).unwrap_or_default();
     let after = after.map(settings).unwrap_or_default();
     let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
@@ -68,7 +57,7 @@ pub(crate) fn dropped_keys(before: &Map<String, Value>, after: &Map<String, Valu
 }
 
 /// A version's settings by path.
-fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMap<String, Value> {
+fn settings(record: &Record) -> BTreeMap<String, Value> {
     let mut map = BTreeMap::new();
     if let Ok(Value::Object(fields)) = serde_json::to_value(record) {
         for (key, value) in fields {
@@ -77,7 +66,11 @@ fn settings(VersionSettings { record, run_limits }: &VersionSettings) -> BTreeMa
             }
         }
     }
-    flatten("schedule".to_owned(), json!(run_limits), &mut map);
+    flatten(
+        "schedule".to_owned(),
+        json!(record.spec.run_limits),
+        &mut map,
+    );
     if let Some(idempotent) = map.remove("schedule.idempotent") {
         map.insert("idempotent".to_owned(), idempotent);
     }
@@ -105,8 +98,7 @@ mod tests {
     use super::*;
 
     fn differences(before: Option<&Record>, after: &Record) -> Vec<Difference> {
-        let before = before.cloned().map(VersionSettings::from);
-        VersionSettings::from(after.clone()).differences_from(before.as_ref())
+        super::differences(before, Some(after))
     }
 
     #[test]
@@ -130,10 +122,11 @@ mod tests {
         let mut other = one.clone().by(Action::Set, "bob", "why");
         assert_eq!(differences(Some(&one), &other), []);
         other
+            .spec
             .config
             .insert("rules".to_owned(), json!({"deep": [1]}));
-        other.limits.memory = Some(5);
-        other.grants.push("storage.head".to_owned());
+        other.spec.limits.memory = Some(5);
+        other.spec.grants.push("storage.head".to_owned());
         let keys = differences(Some(&one), &other)
             .into_iter()
             .map(|change| change.key);

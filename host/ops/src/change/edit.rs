@@ -7,11 +7,10 @@ use aedile_runtime::control::{
     RetriedRun, Revision, RunStage, UnfinishedRun, force_new_run, is_plugin_name, requested_grants,
     run_in_doubt, submit_run, waiting_runs, write_keys,
 };
-use aedile_runtime::{DatabaseAccess, PluginSettings, RunLimits};
+use aedile_runtime::{DatabaseAccess, JobSpec, RunLimits};
 
 use crate::change::nodes::LiveNodes;
 use crate::change::report::{VersionRole, added_destructive};
-use crate::change::version_settings::VersionSettings;
 use crate::change::{local, rollback};
 use crate::older_nodes::OlderNodes;
 use crate::{Author, Edit, Error, Grants, Outcome, Report};
@@ -33,7 +32,6 @@ pub struct Editor<'a> {
     pub(crate) name: &'a str,
     author: &'a Author,
     pub(crate) defaults: Option<Record>,
-    default_run_limits: RunLimits,
     /// The jobs' health, if the command has read it already.
     pub(crate) facts: Option<&'a KnownFacts>,
 }
@@ -57,18 +55,8 @@ impl<'a> Editor<'a> {
             name,
             author,
             defaults,
-            default_run_limits: RunLimits::default(),
             facts: None,
         })
-    }
-
-    /// Adds the run limits that belong to the `defaults` of a built-in plugin.
-    #[must_use]
-    pub fn with_default_run_limits(self, default_run_limits: RunLimits) -> Self {
-        Self {
-            default_run_limits,
-            ..self
-        }
     }
 
     /// Writes the edit as a new revision, unless it changes nothing. After a disable or a removal,
@@ -160,16 +148,13 @@ impl<'a> Editor<'a> {
         let mut current = self.current()?;
         let deployed = current.previous > 0 && current.removed.is_none();
         let runs_locally = match &current.record {
-            Some(record) if deployed || record.enabled => false,
+            Some(record) if deployed || record.spec.enabled => false,
             Some(_) => local::is_enabled(self.log, self.name, current.previous).await?,
             None => local::discover(self.log, clock, self.name, current.previous).await?,
         };
         if runs_locally {
             // The nodes have its settings; a request needs to know only that it is enabled.
-            current.record = Some(control::builtin_record(
-                PluginSettings::default(),
-                Vec::new(),
-            ));
+            current.record = Some(control::builtin_record(JobSpec::default(), Vec::new()));
         }
         existing(&current, self.name)?;
         Ok(current)
@@ -180,29 +165,6 @@ impl<'a> Editor<'a> {
         let current = control::current(&self.log.view().state, self.name, defaults)?;
         self.check_revision(current.previous)?;
         Ok(current)
-    }
-
-    /// `record` with the run limits of revision `number`.
-    pub(crate) fn settings(&self, number: u64, record: Record) -> VersionSettings {
-        let configured = self.defaults.as_ref().map(|_| self.default_run_limits);
-        VersionSettings::of(
-            &self.log.view().state,
-            self.name,
-            Revision { number, record },
-            configured,
-        )
-    }
-
-    /// Drafts a copy of revision `record.of`, to follow revision `latest` with its `previous` record.
-    pub(crate) fn draft_copy(
-        &self,
-        latest: u64,
-        previous: Option<Record>,
-        record: Record,
-    ) -> Report {
-        let previous = previous.map(|previous| self.settings(latest, previous));
-        let copy = self.settings(record.of.unwrap_or(0), record);
-        Report::draft(self.name, latest, previous, copy)
     }
 
     pub(crate) fn check_revision(&self, latest: u64) -> Result<(), Error> {
@@ -231,16 +193,16 @@ impl<'a> Editor<'a> {
     /// of the live one. If both have it, a new canary starts from the candidate.
     ///
     /// `None` unless there are two versions to choose from.
-    pub(crate) fn base(&self, digest: Option<&str>, role: VersionRole) -> Option<VersionSettings> {
+    pub(crate) fn base(&self, digest: Option<&str>, role: VersionRole) -> Option<Record> {
         let versions = self.versions();
         let (live, candidate) = versions.live.zip(versions.candidate)?;
         let has_module = |version: &Revision| version.record.module.digest() == digest;
         let continues =
             has_module(&candidate) && (role == VersionRole::Candidate || !has_module(&live));
         if continues || mutant(Mutant::InheritsFromCandidate) {
-            Some(self.settings(candidate.number, candidate.record))
+            Some(candidate.record)
         } else {
-            Some(self.settings(live.number, live.record))
+            Some(live.record)
         }
     }
 
@@ -248,13 +210,12 @@ impl<'a> Editor<'a> {
     pub(crate) fn draft(
         &self,
         action: Action,
-        modify: impl Fn(&mut VersionSettings) -> Result<(), Error>,
+        modify: impl Fn(&mut Record) -> Result<(), Error>,
     ) -> Result<Report, Error> {
-        let modified = |number: u64, before: &VersionSettings| {
-            let mut next = before.clone();
-            next.record = self.attribute(next.record, action);
+        let modified = |number: u64, before: &Record| {
+            let mut next = self.attribute(before.clone(), action);
             modify(&mut next)?;
-            if self.defaults.is_none() && next.record.config == before.record.config {
+            if self.defaults.is_none() && next.spec.config == before.spec.config {
                 self.refuse_stale_copy(number)?;
             }
             Ok::<_, Error>(next)
@@ -265,7 +226,7 @@ impl<'a> Editor<'a> {
         if let (Some(live), Some(_)) = (versions.live, versions.candidate)
             && self.versions_after(&report).candidate.is_some()
         {
-            let before = self.settings(live.number, live.record);
+            let before = live.record;
             let next = modified(live.number, &before)?;
             let is_skipped = match action {
                 Action::Revoke => mutant(Mutant::RevokesOnlyCandidate),
@@ -282,15 +243,15 @@ impl<'a> Editor<'a> {
     /// Drafts a revision from the number and the settings of an existing plugin's latest one.
     pub(crate) fn draft_latest(
         &self,
-        derive: impl FnOnce(u64, &VersionSettings) -> Result<VersionSettings, Error>,
+        derive: impl FnOnce(u64, &Record) -> Result<Record, Error>,
     ) -> Result<Report, Error> {
         let current = self.current()?;
-        let latest = self.settings(current.previous, existing(&current, self.name)?);
+        let latest = existing(&current, self.name)?;
         let next = derive(current.previous, &latest)?;
-        Ok(Report {
-            destructive: added_destructive(Some(&latest.record), &next.record),
-            ..Report::draft(self.name, current.previous, Some(latest), next)
-        })
+        let destructive = added_destructive(Some(&latest), &next);
+        let mut report = Report::draft(self.name, current.previous, Some(latest), next);
+        report.destructive = destructive;
+        Ok(report)
     }
 
     /// Fails if the nodes' files may have changed since revision `number` copied its settings.
@@ -309,17 +270,15 @@ impl<'a> Editor<'a> {
         // The latest revision decides for every version whether the plugin runs.
         let switch = |action| {
             self.draft_latest(|_, latest| {
-                let mut record = self.attribute(latest.record.clone(), action);
-                record.enabled = action == Action::Enable;
-                Ok(VersionSettings { record, ..*latest })
+                let mut record = self.attribute(latest.clone(), action);
+                record.spec.enabled = action == Action::Enable;
+                Ok(record)
             })
         };
         match edit {
             Edit::Enable => switch(Action::Enable),
             Edit::Disable => switch(Action::Disable),
-            Edit::Grant(grants) => {
-                self.draft(Action::Grant, |next| grants.add_to(&mut next.record))
-            }
+            Edit::Grant(grants) => self.draft(Action::Grant, |next| grants.add_to(&mut next.spec)),
             Edit::Revoke(grants) => self.draft_revocation(grants),
             Edit::Rollback(to) => rollback::without_preflight(self, *to),
             Edit::ForceRollback(to) => rollback::forced(self, *to),
@@ -331,7 +290,7 @@ impl<'a> Editor<'a> {
 
     fn draft_revocation(&self, grants: &Grants) -> Result<Report, Error> {
         let name = self.name;
-        let mut report = self.draft(Action::Revoke, |next| grants.remove_from(&mut next.record))?;
+        let mut report = self.draft(Action::Revoke, |next| grants.remove_from(next))?;
         // A candidate has at least the rights of the live version.
         let remaining = grants.remaining_in(&report.record);
         report.still_granted = remaining.covering;
@@ -381,14 +340,8 @@ impl<'a> Editor<'a> {
             // If the leader has just rolled it back, there is nothing to change and no error.
             (None, _) => match latest.or(current.record.as_ref()) {
                 Some(latest) if latest.action == Action::Rollback => {
-                    let settings = |record| self.settings(current.previous, record);
-                    let same = settings(self.attribute(latest.clone(), Action::Rollback));
-                    return Ok(Report::draft(
-                        name,
-                        current.previous,
-                        current.record.map(settings),
-                        same,
-                    ));
+                    let same = self.attribute(latest.clone(), Action::Rollback);
+                    return Ok(Report::draft(name, current.previous, current.record, same));
                 }
                 _ => {
                     existing(&current, name)?;
@@ -400,7 +353,12 @@ impl<'a> Editor<'a> {
             },
         };
         let record = self.attribute(record, Action::Rollback);
-        Ok(self.draft_copy(current.previous, current.record, record))
+        Ok(Report::draft(
+            name,
+            current.previous,
+            current.record,
+            record,
+        ))
     }
 
     fn draft_promotion(&self) -> Result<Report, Error> {
@@ -416,7 +374,7 @@ impl<'a> Editor<'a> {
         }
         let mut record = self.attribute(canary.promoted(), Action::Promote);
         record.of = Some(current.previous);
-        Ok(self.draft_copy(current.previous, Some(canary), record))
+        Ok(Report::draft(name, current.previous, Some(canary), record))
     }
 
     fn draft_removal(&self) -> Result<Report, Error> {
@@ -436,8 +394,8 @@ impl<'a> Editor<'a> {
         let mut record = self.attribute(previous.clone(), Action::Remove);
         record.removed = true;
         record.canary = 0;
-        let previous = self.settings(current.previous, previous);
-        let mut report = Report::draft(name, current.previous, Some(previous), record.into());
+        record.spec.run_limits = RunLimits::default();
+        let mut report = Report::draft(name, current.previous, Some(previous), record);
         let state = &self.log.view().state;
         if current.removed.is_none()
             && UnfinishedRun::all(state, name).any(|run| run.stage >= RunStage::Begun)

@@ -2,14 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use aedile_engine::{Grant, Limits};
+use aedile_engine::Grant;
+use aedile_runtime::JobSpec;
 use aedile_runtime::control::{self, Action, ModuleRef, Record, instance_of};
-use aedile_runtime::{PluginSettings, RunLimits};
 use aedile_state::PICOMQ_PREFIXES;
-use serde::{Deserialize, Serialize};
 
 use crate::change::revoke::KEY_PREFIX;
-use crate::change::version_settings::VersionSettings;
 use crate::{Editor, Error, Grants};
 
 /// Ends the module source of a revision whose settings came from a file. It is stored and
@@ -20,32 +18,22 @@ const SOURCE_SUFFIX: &str = " (with settings file)";
 ///
 /// The file replaces the configuration, schedule, limits, lease and fencing, and adds
 /// permissions that cannot destroy data. It can disable the plugin, but never enables it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct FileSettings {
     pub(crate) path: PathBuf,
-    record: Record,
-    #[serde(default)]
-    run_limits: RunLimits,
+    spec: JobSpec,
     explicit: bool,
 }
 
 impl FileSettings {
     /// `explicit` means that the operator named the file. A file that was merely found next
     /// to the module does not replace settings that were made by command.
-    pub fn new(path: &Path, settings: PluginSettings, explicit: bool) -> Self {
-        let grants = settings.grants.clone();
+    pub fn new(path: &Path, spec: JobSpec, explicit: bool) -> Self {
         Self {
             path: path.to_owned(),
-            record: control::builtin_record(settings, grants),
-            run_limits: RunLimits::default(),
+            spec,
             explicit,
         }
-    }
-
-    /// Adds the file's `attempts`, `deadline` and `idempotent`.
-    #[must_use]
-    pub fn with_run_limits(self, run_limits: RunLimits) -> Self {
-        Self { run_limits, ..self }
     }
 
     /// Whether the file may replace the settings in `before`. Logs a warning if not.
@@ -68,28 +56,27 @@ impl FileSettings {
         applies
     }
 
-    /// Applies the file to a record that already has the explicitly granted permissions.
-    pub(crate) fn apply(&self, plugin: &str, version: &mut VersionSettings) -> Result<(), Error> {
-        let file = &self.record;
+    /// Applies the file to settings that already have the explicitly granted permissions.
+    pub(crate) fn apply(&self, plugin: &str, spec: &mut JobSpec) -> Result<(), Error> {
+        let file = &self.spec;
         let path = self.path.display();
         let invalid = |reason: String| Error::Invalid(format!("{path}: {reason}"));
-        self.replace_settings(plugin, version).map_err(invalid)?;
-        let record = &mut version.record;
+        self.replace_settings(plugin, spec).map_err(invalid)?;
         let mut safe = Grants {
             names: file.grants.clone(),
             kv_prefixes: file.kv_prefixes.clone(),
         };
         safe.names.retain(|name| !grant_needs_consent(name));
         safe.kv_prefixes.retain(|prefix| !overlaps_picomq(prefix));
-        let added = safe.add_to(record);
+        let added = safe.add_to(spec);
         added.map_err(|error| invalid(error.to_string()))?;
-        if let Some(withheld) = permissions_beyond(file, record) {
+        if let Some(withheld) = permissions_beyond(file, spec) {
             tracing::warn!(
                 "{path} cannot grant permissions that must be given by name; to grant them, run \
                  `aedile plugin grant {plugin} {withheld}`"
             );
         }
-        if let Some(kept) = permissions_beyond(record, file) {
+        if let Some(kept) = permissions_beyond(spec, file) {
             tracing::warn!(
                 "`{plugin}` has permissions that {path} does not list; to remove them, run \
                  `aedile plugin revoke {plugin} {kept}`"
@@ -99,25 +86,21 @@ impl FileSettings {
     }
 
     /// Applies all of the file but its permissions. Fails if the plugin cannot have its lease.
-    pub(crate) fn replace_settings(
-        &self,
-        plugin: &str,
-        version: &mut VersionSettings,
-    ) -> Result<(), String> {
-        let (record, file) = (&mut version.record, self.record.clone());
+    pub(crate) fn replace_settings(&self, plugin: &str, spec: &mut JobSpec) -> Result<(), String> {
+        let mut file = self.spec.clone();
         if file.lease.is_some() {
             control::check_named_lease_allowed(plugin)?;
         }
-        record.enabled &= file.enabled;
-        record.fenced = file.fenced;
-        record.lease = file.lease;
-        record.schedule = file.schedule;
-        record.config = file.config;
         // A command can store a default explicitly, which a file cannot.
-        if record.limits.over(Limits::default()) != file.limits.over(Limits::default()) {
-            record.limits = file.limits;
+        if spec.limits.applied() == file.limits.applied() {
+            file.limits.clone_from(&spec.limits);
         }
-        version.run_limits = self.run_limits;
+        *spec = JobSpec {
+            enabled: spec.enabled && file.enabled,
+            grants: std::mem::take(&mut spec.grants),
+            kv_prefixes: std::mem::take(&mut spec.kv_prefixes),
+            ..file
+        };
         Ok(())
     }
 }
@@ -141,12 +124,12 @@ pub(crate) fn needs_consent(permission: &str) -> bool {
     }
 }
 
-/// The non-default permissions that `record` has and `other` lacks, as command arguments.
-fn permissions_beyond(record: &Record, other: &Record) -> Option<String> {
-    let mut extra = record.grants.clone();
+/// The non-default permissions that `spec` has and `other` lacks, as command arguments.
+fn permissions_beyond(spec: &JobSpec, other: &JobSpec) -> Option<String> {
+    let mut extra = spec.grants.clone();
     extra.retain(|name| !other.grants.contains(name));
     extra.retain(|name| !control::DEFAULT_GRANTS.contains(&name.as_str()));
-    for prefix in &record.kv_prefixes {
+    for prefix in &spec.kv_prefixes {
         if !other.kv_prefixes.contains(prefix) {
             extra.push(format!("kv-prefix={prefix}"));
         }

@@ -26,7 +26,6 @@ pub(crate) mod set;
 pub(crate) mod settings;
 pub(crate) mod unconfigured;
 pub(crate) mod validate;
-pub(crate) mod version_settings;
 
 use aedile_log::Log;
 use aedile_runtime::control::Record;
@@ -86,7 +85,7 @@ impl Step {
             let versions = editor.versions();
             if let Some(before) = versions.live.or(versions.candidate) {
                 validate::refuse_copied_mask(editor.name, &before.record, &record)?;
-                report.dropped_keys = dropped_keys(&before.record.config, &record.config);
+                report.dropped_keys = dropped_keys(&before.record.spec.config, &record.spec.config);
             }
             if !self.has_own_preflight() {
                 preview::add(cluster, editor.log, &record, &mut report).await;

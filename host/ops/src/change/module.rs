@@ -123,9 +123,10 @@ impl Location {
     pub(crate) fn default_run_limits(self, plugin: &str) -> RunLimits {
         let has_attempts =
             self == Self::Binary && !JOBS_WITHOUT_ATTEMPTS.contains(&module_of(plugin));
-        let mut limits = RunLimits::default();
-        limits.attempts = has_attempts.then_some(JOB_ATTEMPTS);
-        limits
+        RunLimits {
+            attempts: has_attempts.then_some(JOB_ATTEMPTS),
+            ..RunLimits::default()
+        }
     }
 }
 

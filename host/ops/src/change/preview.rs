@@ -26,10 +26,10 @@ struct Records {
 /// The version whose new configuration needs a preview: the live one, or else the candidate, which
 /// can go live without another command. `differs` compares a configuration with the live one.
 fn subject(before: &Records, after: Records, differs: impl Fn(&Record) -> bool) -> Option<Record> {
-    let earlier = before.candidate.as_ref().map(|record| &record.config);
+    let earlier = before.candidate.as_ref().map(|record| &record.spec.config);
     let candidate = after
         .candidate
-        .filter(|record| Some(&record.config) != earlier);
+        .filter(|record| Some(&record.spec.config) != earlier);
     after.live.into_iter().chain(candidate).find(differs)
 }
 
@@ -50,7 +50,7 @@ impl Editor<'_> {
                 after.live = Some(rollback::restored(self, report).clone());
             }
             // Only the nodes' files can enable the built-in plugin that remains.
-            Action::Remove => after.live = after.live.filter(|live| live.enabled),
+            Action::Remove => after.live = after.live.filter(|live| live.spec.enabled),
             _ => {}
         }
         subject(&before, after, |next| {
@@ -58,8 +58,8 @@ impl Editor<'_> {
             let mut approved = next.clone();
             let state = &self.log.view().state;
             let requested = requested_grants(state, self.name, next);
-            add_missing(&mut approved.grants, &requested.unwrap_or_default());
-            add_missing(&mut approved.grants, &report.requested);
+            add_missing(&mut approved.spec.grants, &requested.unwrap_or_default());
+            add_missing(&mut approved.spec.grants, &report.requested);
             let unconfigured = || Record::new(Action::Deploy, next.module.clone(), String::new());
             reconfigures_effects(&before.live.clone().unwrap_or_else(unconfigured), &approved)
         })
@@ -126,7 +126,7 @@ mod tests {
     fn records(letters: &str) -> Records {
         let mut versions = letters.chars().map(|letter| {
             let mut record = Record::new(Action::Set, ModuleRef::Embedded, letter.to_string());
-            record.config.insert(letter.to_string(), true.into());
+            record.spec.config.insert(letter.to_string(), true.into());
             (letter != '-').then_some(record)
         });
         Records {
@@ -151,8 +151,8 @@ mod tests {
             ("ab", "cd", Some("c")),
         ] {
             let old = records(before);
-            let live = old.live.as_ref().map(|live| &live.config);
-            let found = subject(&old, records(after), |next| Some(&next.config) != live);
+            let live = old.live.as_ref().map(|live| &live.spec.config);
+            let found = subject(&old, records(after), |next| Some(&next.spec.config) != live);
             let found = found.map(|record| record.version);
             assert_eq!(found.as_deref(), expected, "{before} to {after}");
         }

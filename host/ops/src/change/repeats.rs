@@ -43,7 +43,7 @@ fn halted_run(state: &State, plugin: &str, now: i64) -> Option<String> {
             )
         });
     }
-    if record.enabled {
+    if record.spec.enabled {
         return None;
     }
     let run = UnfinishedRun::possibly_committed(state, plugin, RunStage::InAttempt).next()?;
@@ -87,7 +87,7 @@ pub(crate) fn advice_in_doubt(state: &State, plugin: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::PluginSettings;
+    use aedile_runtime::JobSpec;
     use aedile_runtime::control::Record;
     use aedile_state::Command;
     use serde_json::{Value, json};
@@ -97,7 +97,7 @@ mod tests {
     const OPEN_RUN: &str = "aedile/plugin-open-run/job";
 
     fn record(grant: &str) -> Record {
-        control::builtin_record(PluginSettings::default(), vec![grant.to_owned()])
+        control::builtin_record(JobSpec::default(), vec![grant.to_owned()])
     }
 
     fn state(record: &Record, keys: &[(&str, Value)]) -> State {
@@ -121,7 +121,7 @@ mod tests {
     fn a_crashed_run_is_named_only_if_its_job_can_write() {
         for (grant, is_named) in [("sql.execute", true), ("sql.query", false)] {
             let mut record = record(grant);
-            record.enabled = false;
+            record.spec.enabled = false;
             let state = state(&record, &[open_run("due", false)]);
             assert_eq!(remedy(&state, "job").contains("runs retry open"), is_named);
             assert_eq!(unsettled_warnings(&state, 0).next().is_some(), is_named);

@@ -7,10 +7,9 @@ use aedile_runtime::plan::{DataSource, NotExercised, Preflight, TickReport};
 use aedile_runtime::{PREPARED_WRITES, Plan, RunLimits};
 use serde::Serialize;
 
-use crate::change::version_settings::VersionSettings;
 use crate::inspect::listing::Listing;
 use crate::runs::HeldRun;
-use crate::{Difference, Error};
+use crate::{Difference, Error, differences};
 
 /// `written`: a revision was added. `unchanged`: the plugin already has these settings.
 /// `fits`: a dry run found no problem.
@@ -29,7 +28,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// The outcome of a draft that replaces `previous` with `next`.
-    pub(crate) fn of_draft(previous: Option<&VersionSettings>, next: &VersionSettings) -> Self {
+    pub(crate) fn of_draft(previous: Option<&Record>, next: &Record) -> Self {
         match previous {
             Some(previous) if previous.same_setting(next) => Self::Unchanged,
             _ => Self::Valid,
@@ -77,7 +76,7 @@ pub struct Report {
     pub record: Record,
     /// Its `attempts`, `deadline` and `idempotent`.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
-    pub run_limits: RunLimits,
+    run_limits: RunLimits,
     /// The revision that the change wrote for the live version, beside the candidate's.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
@@ -106,7 +105,7 @@ pub struct Report {
     pub previous: Option<Option<Record>>,
     /// Dry run: the run limits before the change.
     #[serde(skip_serializing_if = "RunLimits::is_empty")]
-    pub previous_run_limits: RunLimits,
+    previous_run_limits: RunLimits,
     /// Dry run of a change that has a preflight: what the first tick would do.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
@@ -174,7 +173,7 @@ pub struct Report {
     pub(crate) live_beside_candidate: Option<u64>,
     /// The changed live version, if `record` is its candidate.
     #[serde(skip)]
-    pub(crate) live_draft: Option<VersionSettings>,
+    pub(crate) live_draft: Option<Record>,
     /// Whether the nodes must load the module again, although no setting has changed.
     #[serde(skip)]
     pub(crate) reloads: bool,
@@ -184,12 +183,10 @@ pub struct Report {
 }
 
 impl Report {
-    /// Dry run: the settings that differ from [`Self::previous`], including the run limits.
+    /// Dry run: the settings that differ from [`Self::previous`].
     pub fn differences(&self) -> Option<Vec<Difference>> {
-        let before = self.previous_settings();
-        self.previous
-            .is_some()
-            .then(|| self.settings().differences_from(before.as_ref()))
+        let before = self.previous.as_ref()?;
+        Some(differences(before.as_ref(), Some(&self.record)))
     }
 
     /// The report of a change that took effect, even if its aim was not met.
@@ -210,20 +207,20 @@ impl Report {
             && !self.reloads
     }
 
-    /// The settings after the change.
-    pub(crate) fn settings(&self) -> VersionSettings {
-        VersionSettings {
-            record: self.record.clone(),
-            run_limits: self.run_limits,
-        }
+    /// Replaces the drafted record.
+    pub(crate) fn set_record(&mut self, record: Record) {
+        self.run_limits = record.spec.run_limits;
+        self.record = record;
     }
 
-    /// The settings that a draft replaces.
-    pub(crate) fn previous_settings(&self) -> Option<VersionSettings> {
-        Some(VersionSettings {
-            record: self.previous.clone()??,
-            run_limits: self.previous_run_limits,
-        })
+    /// Drops what only a dry run reports.
+    pub(crate) fn forget_dry_run(&mut self) {
+        self.previous = None;
+        self.previous_run_limits = RunLimits::default();
+        self.first_tick = None;
+        if !self.needs_preview {
+            self.preflight = None;
+        }
     }
 
     /// Adds the result of a preflight.
@@ -272,15 +269,15 @@ impl Report {
     pub(crate) fn draft(
         plugin: &str,
         follows: u64,
-        previous: Option<VersionSettings>,
-        next: VersionSettings,
+        previous: Option<Record>,
+        next: Record,
     ) -> Self {
         Self {
             outcome: Outcome::of_draft(previous.as_ref(), &next),
             plugin: plugin.to_owned(),
             revision: None,
-            record: next.record,
-            run_limits: next.run_limits,
+            run_limits: next.spec.run_limits,
+            record: next,
             live_revision: None,
             live_changes: Vec::new(),
             refused_by: None,
@@ -301,9 +298,9 @@ impl Report {
             follows: Some(follows),
             previous_run_limits: previous
                 .as_ref()
-                .map(|previous| previous.run_limits)
+                .map(|previous| previous.spec.run_limits)
                 .unwrap_or_default(),
-            previous: Some(previous.map(|previous| previous.record)),
+            previous: Some(previous),
             first_tick: None,
             preflight: None,
             held: None,
@@ -321,9 +318,9 @@ impl Report {
 
 /// The destructive grants that `record` has and `previous` lacks.
 pub(crate) fn added_destructive(previous: Option<&Record>, record: &Record) -> Vec<Grant> {
-    let names = record.grants.iter();
+    let names = record.spec.grants.iter();
     names
-        .filter(|name| previous.is_none_or(|old| !old.grants.contains(name)))
+        .filter(|name| previous.is_none_or(|old| !old.spec.grants.contains(name)))
         .filter_map(|name| name.parse().ok())
         .filter(Grant::destructive)
         .collect()
@@ -336,7 +333,7 @@ fn credential_warnings(plugin: &str, record: &Record) -> Vec<String> {
         _ => None,
     };
     let mut warnings = Vec::new();
-    for key in keys_with_tokens(&record.config) {
+    for key in keys_with_tokens(&record.spec.config) {
         let remedy = match (builtin, key) {
             // A notifier's own warning covers any path.
             (Some("notify"), "url") => continue,

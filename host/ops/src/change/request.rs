@@ -84,6 +84,7 @@ pub struct Deploy {
     /// Settings to change.
     pub settings: Settings,
     /// A settings file to apply before `settings`.
+    #[serde(skip)]
     pub settings_file: Option<FileSettings>,
     /// Dry-run the module alongside the current version for 1 to 10,000 runs first.
     pub canary: Option<u32>,

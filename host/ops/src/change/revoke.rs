@@ -24,8 +24,9 @@ impl Grants {
         let is_revoked = |text: &str| {
             (names.iter()).any(|name| name == text || text.split(':').next() == Some(name))
         };
-        record.grants.retain(|text| !is_revoked(text));
+        record.spec.grants.retain(|text| !is_revoked(text));
         record
+            .spec
             .kv_prefixes
             .retain(|old| !self.kv_prefixes.contains(old));
         Ok(())
@@ -35,13 +36,13 @@ impl Grants {
     pub(crate) fn remaining_in(&self, record: &Record) -> Remaining {
         let mut remaining = Remaining::default();
         for revoked in &self.kv_prefixes {
-            for held in &record.kv_prefixes {
+            for held in &record.spec.kv_prefixes {
                 remaining.add(revoked, held, format!("{KEY_PREFIX}{held}"));
             }
         }
         for (grant, revoked) in self.names.iter().filter_map(|name| name.split_once(':')) {
             let same_grant =
-                (record.grants.iter()).filter(|text| text.split(':').next() == Some(grant));
+                (record.spec.grants.iter()).filter(|text| text.split(':').next() == Some(grant));
             for (text, held) in same_grant.filter_map(|text| Some((text, Grant::scope(text)?))) {
                 remaining.add(revoked, held, text.clone());
             }
@@ -103,7 +104,7 @@ mod tests {
         ] {
             let mut record = Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
             let Grants { names, kv_prefixes } = rights(held);
-            (record.grants, record.kv_prefixes) = (names, kv_prefixes);
+            (record.spec.grants, record.spec.kv_prefixes) = (names, kv_prefixes);
             rights(revoked).remove_from(&mut record).expect("valid");
             let remaining = rights(revoked).remaining_in(&record);
             let found = (remaining.covering.len(), remaining.narrower.len());

@@ -18,10 +18,9 @@ fn draft(editor: &Editor<'_>, to: Option<u64>) -> Result<Report, Error> {
     // A rollback must work even if the latest revision is unreadable.
     let previous = editor.current().ok().and_then(|current| current.record);
     let record = editor.attribute(back.record, Action::Rollback);
-    Ok(Report {
-        notes: back.notes,
-        ..editor.draft_copy(back.previous, previous, record)
-    })
+    let mut report = Report::draft(editor.name, back.previous, previous, record);
+    report.notes = back.notes;
+    Ok(report)
 }
 
 /// Drafts a rollback, and checks its module and settings as a deploy does.

@@ -27,7 +27,7 @@ pub(crate) fn work_of(name: &str, record: &Record) -> String {
 
 /// Equal for jobs of one module that agree in the settings that matter.
 pub(crate) fn likeness(name: &str, record: &Record, matters: impl Fn(&str) -> bool) -> String {
-    let mut config = record.config.clone();
+    let mut config = record.spec.config.clone();
     config.retain(|key, _| matters(key));
     config.sort_keys();
     json!([module_of(name), config]).to_string()
@@ -49,9 +49,9 @@ fn without_layout(statements: &Value) -> Value {
 /// A record with one spelling of its `statements`, and of its `schema` and `table`: in lower case, and
 /// without a schema that is usually the default.
 pub(crate) fn respelled(record: &Record, databases: &DatabaseAccess) -> Record {
-    let text = |key| record.config.get(key)?.as_str();
+    let text = |key| record.spec.config.get(key)?.as_str();
     let mut respelled = record.clone();
-    if let Some(statements) = respelled.config.get_mut("statements") {
+    if let Some(statements) = respelled.spec.config.get_mut("statements") {
         *statements = without_layout(statements);
     }
     let Some(table) = text("table") else {
@@ -67,8 +67,8 @@ pub(crate) fn respelled(record: &Record, databases: &DatabaseAccess) -> Record {
     } else {
         format!("{schema}.{table}")
     };
-    respelled.config.remove("schema");
-    respelled.config["table"] = name.to_lowercase().into();
+    respelled.spec.config.remove("schema");
+    respelled.spec.config["table"] = name.to_lowercase().into();
     respelled
 }
 
@@ -135,7 +135,7 @@ impl Editor<'_> {
     pub(crate) fn needs_predecessor(&self, report: &Report) -> bool {
         !report.had_live_version
             && !report.record.removed
-            && !self.is_idempotent(report, &report.settings())
+            && !self.is_idempotent(report, &report.record)
     }
 
     /// Lets such a draft follow the removed job that last did its work.

@@ -37,7 +37,7 @@ pub(crate) enum Origin {
 impl UnclearSchedule {
     /// What is wrong with the schedule of `record`, unless one of the job's `stored` ones has the same fault.
     pub(crate) fn of(plugin: &str, record: &Record, stored: &[&Schedule]) -> Option<Self> {
-        let schedule = &record.schedule;
+        let schedule = &record.spec.schedule;
         if let Some(cron) = &schedule.cron {
             let is_new = stored.iter().all(|stored| stored.cron != schedule.cron);
             return cron_warning(cron).filter(|_| is_new).map(Self::Doubtful);

@@ -40,9 +40,9 @@ impl Cluster {
         settings: &Settings,
     ) -> Result<Report, Error> {
         let mut report = editor.draft(Action::Set, |next| {
-            let stored = next.record.schedule.clone();
-            settings.apply(editor.name, next)?;
-            UnclearSchedule::of(editor.name, &next.record, &[&stored])
+            let stored = next.spec.schedule.clone();
+            settings.apply(editor.name, &mut next.spec)?;
+            UnclearSchedule::of(editor.name, next, &[&stored])
                 .map_or(Ok(()), |unclear| Err(unclear.into_error(Origin::Setting)))
         })?;
         if *settings == Settings::default() {
@@ -53,8 +53,7 @@ impl Cluster {
         let latest = self
             .validate(editor, settings, before.as_ref(), &mut report.record)
             .await;
-        let latest_outcome =
-            Outcome::of_draft(report.previous_settings().as_ref(), &report.settings());
+        let latest_outcome = Outcome::of_draft(before.as_ref(), &report.record);
         if latest_outcome == Outcome::Valid {
             report.outcome = Outcome::Valid;
         }
@@ -63,7 +62,7 @@ impl Cluster {
         };
         let live_before = editor.versions().live.map(|live| live.record);
         let verdict = self
-            .validate(editor, settings, live_before.as_ref(), &mut live.record)
+            .validate(editor, settings, live_before.as_ref(), &mut live)
             .await;
         match (verdict, latest) {
             (Err(error), _) | (_, Err(error)) if !is_refusal(&error) => Err(error),
@@ -79,7 +78,7 @@ impl Cluster {
             }
             // The candidate's promotion would undo the change.
             (Ok(review), Err(error)) => {
-                (report.record, report.run_limits) = (live.record, live.run_limits);
+                report.set_record(live);
                 Ok(report
                     .with_refusal(VersionRole::Candidate, &error)
                     .with_review(review))
@@ -103,8 +102,8 @@ impl Cluster {
         record: &mut Record,
     ) -> Result<unconfigured::Review, Error> {
         let names_lease =
-            settings.lease.is_some() && record.lease.is_some() && self.storage.is_some();
-        let has_new_limits = before.is_some_and(|before| before.limits != record.limits);
+            settings.lease.is_some() && record.spec.lease.is_some() && self.storage.is_some();
+        let has_new_limits = before.is_some_and(|before| before.spec.limits != record.spec.limits);
         let module = match &record.module {
             _ if !(settings.config.is_some() || has_new_limits || names_lease) => None,
             ModuleRef::Embedded => self.builtin_module(editor.name).map(Vec::from),
@@ -125,7 +124,7 @@ fn with_dropped_keys(error: Error, editor: &Editor<'_>, settings: &Settings) -> 
     let (Some(live), Some(config)) = (editor.versions().live, &settings.config) else {
         return error;
     };
-    let dropped = dropped_keys(&live.record.config, config);
+    let dropped = dropped_keys(&live.record.spec.config, config);
     let is_explained = !dropped.is_empty() && is_refusal(&error);
     match error {
         Error::Refused { subject, source } if is_explained => {

@@ -1,16 +1,16 @@
-//! Validates settings and grants, and applies them to a record.
+//! Validates settings and grants, and applies them to a job.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use aedile_engine::{Grant, Limits, UnknownGrant, value};
-use aedile_runtime::control::{self, LimitChanges, Record, SHARED_LEASE, Schedule};
+use aedile_engine::{Grant, UnknownGrant, value};
+use aedile_runtime::JobSpec;
+use aedile_runtime::control::{self, LimitChanges, SHARED_LEASE, Schedule};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::Error;
 use crate::change::revoke::KEY_PREFIX;
-use crate::change::version_settings::VersionSettings;
 
 pub(crate) const MIN_INTERVAL_MS: u64 = 100;
 const YEAR_MS: u64 = 365 * 86_400_000;
@@ -88,27 +88,27 @@ fn count_as_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<St
 }
 
 impl Settings {
-    pub(crate) fn apply(&self, plugin: &str, version: &mut VersionSettings) -> Result<(), Error> {
-        let VersionSettings { record, run_limits } = version;
-        self.apply_schedule(&mut record.schedule)?;
+    pub(crate) fn apply(&self, plugin: &str, spec: &mut JobSpec) -> Result<(), Error> {
+        self.apply_schedule(&mut spec.schedule)?;
         let (attempts, deadline) = (self.attempts.as_deref(), self.deadline.as_deref());
-        *run_limits = run_limits
-            .changed(&record.schedule.settings(), attempts, deadline)
+        spec.run_limits = spec
+            .run_limits
+            .changed(&spec.schedule, attempts, deadline)
             .map_err(|error| Error::setting(error.setting)(error.reason))?;
-        run_limits.idempotent = self.idempotent.unwrap_or(run_limits.idempotent);
-        self.apply_limits(&mut record.limits)?;
-        record.fenced = self.fenced.unwrap_or(record.fenced);
+        spec.run_limits.idempotent = self.idempotent.unwrap_or(spec.run_limits.idempotent);
+        self.apply_limits(&mut spec.limits)?;
+        spec.fenced = self.fenced.unwrap_or(spec.fenced);
         match self.lease.as_deref() {
             None => {}
-            Some(SHARED_LEASE) => record.lease = None,
+            Some(SHARED_LEASE) => spec.lease = None,
             Some(name) => {
                 control::check_lease(name).map_err(Error::setting("lease"))?;
                 control::check_named_lease_allowed(plugin).map_err(Error::setting("lease"))?;
-                record.lease = Some(name.to_owned());
+                spec.lease = Some(name.to_owned());
             }
         }
         if let Some(config) = &self.config {
-            record.config.clone_from(config);
+            spec.config.clone_from(config);
         }
         Ok(())
     }
@@ -144,8 +144,7 @@ impl Settings {
             set_limit(name.trim(), value.trim(), limits)
                 .map_err(|reason| invalid(format!("{name}={value}: {reason}")))?;
         }
-        let checked = limits.over(Limits::default());
-        checked.map(drop).map_err(|error| invalid(error.reason))
+        limits.check().map_err(|error| invalid(error.to_string()))
     }
 }
 
@@ -204,11 +203,11 @@ impl Grants {
         Self { names, kv_prefixes }
     }
 
-    /// Adds the permissions to a record.
+    /// Adds the permissions to a job's settings.
     ///
     /// # Errors
     /// A grant is unknown, or a prefix cannot be granted.
-    pub fn add_to(&self, record: &mut Record) -> Result<(), Error> {
+    pub fn add_to(&self, spec: &mut JobSpec) -> Result<(), Error> {
         let invalid = Error::setting("kv-prefix");
         for prefix in &self.kv_prefixes {
             control::check_prefix(prefix).map_err(&invalid)?;
@@ -219,8 +218,8 @@ impl Grants {
         for name in &self.names {
             control::check_scope(name).map_err(Error::Invalid)?;
         }
-        add_missing(&mut record.grants, &self.checked_names()?);
-        add_missing(&mut record.kv_prefixes, &self.kv_prefixes);
+        add_missing(&mut spec.grants, &self.checked_names()?);
+        add_missing(&mut spec.kv_prefixes, &self.kv_prefixes);
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use aedile_engine::Grant;
 use aedile_runtime::control::{self, ModuleRef, Record};
-use aedile_runtime::{Builtin, PluginSettings};
+use aedile_runtime::{Builtin, JobSpec};
 
 use crate::change::report::added_destructive;
 use crate::node::review;
@@ -20,8 +20,8 @@ pub(crate) fn defaults(cluster: &Cluster, name: &str) -> Result<Option<Record>, 
     };
     let grants = cluster.engine()?.inspect(module)?.manifest.grants;
     let grants = grants.iter().map(ToString::to_string).collect();
-    let mut record = control::builtin_record(PluginSettings::default(), grants);
-    record.enabled = false;
+    let mut record = control::builtin_record(JobSpec::default(), grants);
+    record.spec.enabled = false;
     Ok(Some(record))
 }
 
@@ -53,14 +53,19 @@ pub(crate) async fn configure(
     let mut builtin = Builtin {
         name: name.to_owned(),
         bytes: module.into(),
-        settings: record.settings().map_err(Error::refused(name))?,
+        settings: record.checked_spec().map_err(Error::refused(name))?,
     };
     builtin.settings.enabled = true;
     let builtins = [builtin];
     // Only the nodes know whether they trim through the log.
     report.notes = review::rules(&builtins, review::TrimRoute::Api, &editor.log.view().state)?;
     for (_, prefix) in review::prefixes(&builtins, "deleted-keys") {
-        if !record.kv_prefixes.iter().any(|own| prefix.starts_with(own)) {
+        if !record
+            .spec
+            .kv_prefixes
+            .iter()
+            .any(|own| prefix.starts_with(own))
+        {
             report.notes.push(format!(
                 "the rule for {prefix:?} needs write access: aedile plugin grant {name} \
                  kv-prefix={prefix}"
@@ -71,7 +76,7 @@ pub(crate) async fn configure(
         let note = "each node needs --picomq-url to trim through PicoMQ";
         report.notes.push(note.to_owned());
     }
-    if !record.enabled {
+    if !record.spec.enabled {
         report.destructive = added_destructive(None, record);
         let note = format!("disabled; to enable it: aedile plugin enable {name}");
         report.notes.push(note);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_clock::Workers;
 use aedile_engine::credentials::{conceal, key_with_copied_mask};
 use aedile_engine::{Engine, Inspection, LoadError, Plugin, TickEnd};
-use aedile_runtime::PluginSettings;
+use aedile_runtime::JobSpec;
 use aedile_runtime::control::{Record, check_declared_lease};
 
 use crate::change::schema;
@@ -17,11 +17,11 @@ pub(crate) async fn check_manifest(
     module: &Inspection,
     record: &Record,
     workers: Workers,
-) -> Result<PluginSettings, Error> {
+) -> Result<JobSpec, Error> {
     let name = format!("`{plugin}`");
-    let settings = record.settings().map_err(Error::refused(&name))?;
+    let settings = record.checked_spec().map_err(Error::refused(&name))?;
     let needed = module.minimum_memory;
-    let limit = settings.limits.memory as u64;
+    let limit = settings.limits.applied().memory as u64;
     if needed > limit {
         return Err(Error::refused(&name)(format!(
             "the module needs {} of initial memory, but its limit is {}; raise the limit with \
@@ -32,12 +32,12 @@ pub(crate) async fn check_manifest(
         )));
     }
     if let Some(schema) = module.manifest.config_schema.clone() {
-        let config = record.config.clone();
+        let config = record.spec.config.clone();
         workers
             .run(move || schema::check(&schema, &config))
             .await
             .map_err(|error| Error::Backend(error.into()))?
-            .map_err(|fault| conceal(&fault.to_string(), &settings.config))
+            .map_err(|fault| conceal(&fault.to_string(), &settings.config_value()))
             .map_err(Error::refused(&name))?;
     }
     Ok(settings)
@@ -45,7 +45,7 @@ pub(crate) async fn check_manifest(
 
 /// Refuses a configuration that was copied from masked output, and so would lose a credential.
 pub(crate) fn refuse_copied_mask(plugin: &str, old: &Record, new: &Record) -> Result<(), Error> {
-    match key_with_copied_mask(&old.config, &new.config) {
+    match key_with_copied_mask(&old.spec.config, &new.spec.config) {
         Some(key) => Err(Error::Invalid(format!(
             "`{}` has `***` in place of its stored value; `aedile export {plugin}` prints the \
              configuration in full",
@@ -101,22 +101,22 @@ pub(crate) enum NotAccepted {
 }
 
 /// Checks the lease, and asks the plugin to validate its configuration.
-pub(crate) async fn validate_config(
-    plugin: &Plugin,
-    settings: &PluginSettings,
-) -> Result<(), String> {
+pub(crate) async fn validate_config(plugin: &Plugin, settings: &JobSpec) -> Result<(), String> {
     ask_plugin(plugin, settings)
         .await
         .map_err(|error| error.to_string())
 }
 
-async fn ask_plugin(plugin: &Plugin, settings: &PluginSettings) -> Result<(), NotAccepted> {
+async fn ask_plugin(plugin: &Plugin, settings: &JobSpec) -> Result<(), NotAccepted> {
     if settings.lease.is_some() {
         check_declared_lease(&plugin.manifest().name, plugin.declarations())
             .map_err(NotAccepted::Lease)?;
     }
-    let config = settings.config.to_string();
-    match plugin.validate_config(&config, &settings.limits).await {
+    let config = settings.config_value().to_string();
+    match plugin
+        .validate_config(&config, &settings.limits.applied())
+        .await
+    {
         Ok(valid) => valid.map_err(NotAccepted::Rejected),
         Err(end) => Err(NotAccepted::Unanswered(end)),
     }

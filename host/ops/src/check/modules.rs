@@ -53,7 +53,7 @@ pub(super) async fn check(state: &State, store: &Store, trust: &Trust, findings:
         } = Versions::of(state, &name, None);
         let needed = live
             .as_ref()
-            .filter(|live| live.record.enabled)
+            .filter(|live| live.record.spec.enabled)
             .map(|live| live.number);
         for revision in live.iter().chain(&candidate) {
             let ModuleRef::Stored(stored) = &revision.record.module else {

@@ -7,7 +7,7 @@ use aedile_engine::{Engine, EngineOptions, Grants, Manifest, Plugin};
 use aedile_runtime::control::{check_declared_lease, check_scope};
 use aedile_runtime::scheduler::BACKUP_GRANT;
 use aedile_runtime::source::SettingsFile;
-use aedile_runtime::{Builtin, PluginSettings, RuntimeOptions};
+use aedile_runtime::{Builtin, JobSpec, RunLimits, RuntimeOptions};
 
 use super::{Findings, schedules};
 use crate::change::validate::validate_config;
@@ -106,7 +106,7 @@ async fn check_builtin(engine: &Engine, builtin: &Builtin) -> Result<(), Cause> 
     check_settings(&plugin, &builtin.settings).await
 }
 
-async fn check_settings(plugin: &Plugin, settings: &PluginSettings) -> Result<(), Cause> {
+async fn check_settings(plugin: &Plugin, settings: &JobSpec) -> Result<(), Cause> {
     if settings.lease.is_some() {
         check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
     }
@@ -124,8 +124,8 @@ async fn check_file(
 ) -> Result<(Manifest, String), Cause> {
     let bytes = aedile_supply::file::read(file, engine.options().module_bytes as u64)?;
     let (toml, settings) = match SettingsFile::find(file) {
-        Some(file) => (file.path.clone(), file.read()),
-        None => ("default settings".into(), Ok(PluginSettings::default())),
+        Some(file) => (file.path.clone(), file.read(RunLimits::default())),
+        None => ("default settings".into(), Ok(JobSpec::default())),
     };
     let settings = settings.map_err(|error| with_path(&toml, error))?;
     if let Some(cron) = &settings.schedule.cron {

@@ -35,7 +35,7 @@ fn stored(state: &State) -> BTreeSet<Schedule> {
     for name in control::names(state) {
         let versions = Versions::of(state, &name, None);
         for revision in versions.live.into_iter().chain(versions.candidate) {
-            let cron = revision.record.schedule.cron;
+            let cron = revision.record.spec.schedule.cron;
             schedules.extend(cron.map(|cron| (name.clone(), cron)));
         }
     }

@@ -15,7 +15,7 @@ pub(super) fn check(state: &State, running: &[NodeRecord], findings: &mut Findin
     let mut warnings = Vec::new();
     for name in control::names(state) {
         let live = Versions::of(state, &name, None).live;
-        let enabled = live.filter(|live| live.record.enabled);
+        let enabled = live.filter(|live| live.record.spec.enabled);
         let requested = enabled.and_then(|live| requested_grants(state, &name, &live.record));
         let services = ListedService::needed_by(&requested.unwrap_or_default());
         warnings.extend(

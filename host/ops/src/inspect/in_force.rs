@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use aedile_engine::value;
 use aedile_log::{NodeRecord, Reader};
 use aedile_runtime::control::{self, NodeConfig, Record, Revision};
-use aedile_runtime::{Builtin, Heartbeat, PluginSettings, Role};
+use aedile_runtime::{Builtin, Heartbeat, JobSpec, Role};
 use aedile_state::State;
 
 use crate::change::rollout;
@@ -32,7 +32,7 @@ pub struct Adopted {
     /// Values by the name of their flag.
     pub values: BTreeMap<String, String>,
     /// The settings of built-in plugins.
-    pub plugins: BTreeMap<String, PluginSettings>,
+    pub plugins: BTreeMap<String, JobSpec>,
     /// Whose settings the command then uses, one sentence each.
     pub notes: Vec<String>,
 }
@@ -99,7 +99,7 @@ impl Nodes {
                 let name = plugin.name;
                 let ours = own.plugins.get(name);
                 let other = theirs.plugins.get(name);
-                match other.and_then(|record| record.as_ref()?.settings().ok()) {
+                match other.and_then(|record| record.as_ref()?.checked_spec().ok()) {
                     _ if ours == other => {}
                     Some(settings) if !is_own(name) => {
                         adopted.plugins.insert(name.to_owned(), settings);
@@ -195,19 +195,13 @@ pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<
     let warning = |(name, configured): (&String, &Option<Record>)| {
         let (configured, Revision { number, record }) =
             (configured.as_ref()?, revision(state, name)?);
-        let mut unset = control::builtin_record(PluginSettings::default(), Vec::new());
-        unset.enabled =
+        let mut unset = control::builtin_record(JobSpec::default(), Vec::new());
+        unset.spec.enabled =
             aedile_builtins::find(name).is_none_or(|builtin| builtin.enabled_by_default());
         let mut keys = differing(configured, &record);
         keys.retain(|key| differing(configured, &unset).contains(key));
-        let is_replaced = |limits| control::run_limits(state, name, number) != limits;
-        if config
-            .run_limits
-            .get(name)
-            .copied()
-            .is_some_and(is_replaced)
-            && !keys.contains(&"schedule")
-        {
+        let limits = configured.spec.run_limits;
+        if !limits.is_empty() && limits != record.spec.run_limits && !keys.contains(&"schedule") {
             keys.push("schedule");
         }
         if control::uses_local_settings(state, name, number) {
@@ -227,6 +221,7 @@ pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<
 
 /// The keys of a settings file in which two records differ.
 fn differing(one: &Record, other: &Record) -> Vec<&'static str> {
+    let (one, other) = (&one.spec, &other.spec);
     let keys = [
         ("enabled", one.enabled != other.enabled),
         ("config", one.config != other.config),
@@ -249,11 +244,11 @@ pub(crate) fn builtins(configured: &[Builtin], standby: &[Builtin], state: &Stat
         match revision(state, &builtin.name) {
             None => return loaded.then_some(builtin),
             Some(found) if control::uses_local_settings(state, &builtin.name, found.number) => {
-                builtin.settings.enabled = loaded && found.record.enabled;
+                builtin.settings.enabled = loaded && found.record.spec.enabled;
             }
             // A deployed module can give its configuration any meaning.
             Some(found) if found.record.module.digest().is_some() => return None,
-            Some(found) => builtin.settings = found.record.settings().ok()?,
+            Some(found) => builtin.settings = found.record.checked_spec().ok()?,
         }
         Some(builtin)
     };
@@ -276,8 +271,9 @@ pub(crate) fn describe_builtin(builtin: &Builtin, state: &State) -> String {
         ),
         Some(number) => format!("is enabled and configured by revision {number}"),
     };
-    match config.as_object().filter(|values| !values.is_empty()) {
-        Some(_) => format!("{name} {source}: {config}"),
-        None => format!("{name} {source}"),
+    if config.is_empty() {
+        format!("{name} {source}")
+    } else {
+        format!("{name} {source}: {}", serde_json::json!(config))
     }
 }

@@ -2,17 +2,17 @@
 
 use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::admission::Refusal;
+use aedile_runtime::control::Revision;
 use aedile_runtime::control::{
-    self, ClusterPlugin, Record, Revision, SHARED_LEASE, Versions, cluster_plugins,
-    configured_run_limits, why_unproven,
+    self, ClusterPlugin, Record, SHARED_LEASE, Versions, cluster_plugins, configured_run_limits,
+    why_unproven,
 };
 use aedile_runtime::{Heartbeat, JobHealth, LeaseStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 
 use crate::Cluster;
-use crate::change::difference::Difference;
-use crate::change::version_settings::VersionSettings;
+use crate::change::difference::{Difference, differences};
 use crate::inspect::health::stored_facts;
 use crate::inspect::listing::Listing;
 use crate::standalone::admission::report::known_refusal;
@@ -75,7 +75,10 @@ impl Overview {
         let (state, name) = (&self.view.state, &plugin.status.name);
         match plugin.status.revision {
             Some(number) if !control::uses_local_settings(state, name, number) => {
-                control::run_limits(state, name, number)
+                let revision = control::revision(state, name, number).and_then(Result::ok);
+                revision
+                    .map(|revision| revision.record.spec.run_limits)
+                    .unwrap_or_default()
             }
             _ => {
                 let node = self.nodes.iter().find(|node| node.node == plugin.node);
@@ -93,7 +96,7 @@ impl Overview {
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
-    pub fn versions(&self, name: &str, builtin: Option<(&Record, RunLimits)>) -> PluginVersions {
+    pub fn versions(&self, name: &str, builtin: Option<&Record>) -> PluginVersions {
         PluginVersions::of(&self.view.state, name, builtin, self.plugin(name))
     }
 }
@@ -240,48 +243,39 @@ impl PluginVersions {
     pub fn of(
         state: &State,
         name: &str,
-        builtin: Option<(&Record, RunLimits)>,
+        builtin: Option<&Record>,
         reported: Option<&ClusterPlugin>,
     ) -> Self {
-        let (builtin, configured) = builtin.unzip();
         let Versions {
             live, candidate, ..
         } = Versions::of(state, name, builtin);
-        let settings =
-            |revision: &Revision| VersionSettings::of(state, name, revision.clone(), configured);
-        let live_settings = live.as_ref().map(settings);
-        Self {
-            candidate: candidate.map(|candidate| {
-                Candidate::new(
-                    candidate.number,
-                    settings(&candidate),
-                    live_settings.as_ref(),
-                    reported,
-                    why_unproven(state, name, candidate.number),
-                )
-            }),
-            live: live.zip(live_settings).map(|(live, settings)| Version {
-                revision: live.number,
-                record: settings.record,
-                run_limits: settings.run_limits,
-            }),
-        }
+        let candidate = candidate.map(|Revision { number, record }| {
+            let live = live.as_ref().map(|live| &live.record);
+            Candidate::new(
+                number,
+                record,
+                live,
+                reported,
+                why_unproven(state, name, number),
+            )
+        });
+        let live = live.map(|Revision { number, record }| Version {
+            revision: number,
+            run_limits: record.spec.run_limits,
+            record,
+        });
+        Self { live, candidate }
     }
 }
 
 impl Candidate {
     fn new(
         number: u64,
-        settings: VersionSettings,
-        live: Option<&VersionSettings>,
+        record: Record,
+        live: Option<&Record>,
         reported: Option<&ClusterPlugin>,
         awaits_promotion: Option<String>,
     ) -> Self {
-        let VersionSettings { record, run_limits } = settings;
-        let promoted = VersionSettings {
-            record: record.promoted(),
-            run_limits,
-        };
         let mut progress = CanaryProgress {
             of: record.canary,
             awaits_promotion,
@@ -313,8 +307,8 @@ impl Candidate {
             revision: number,
             canary: (record.canary > 0).then_some(progress),
             obstacle,
-            differences: promoted.differences_from(live),
-            run_limits,
+            differences: differences(live, Some(&record.promoted())),
+            run_limits: record.spec.run_limits,
             record,
         }
     }

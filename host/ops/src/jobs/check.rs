@@ -102,7 +102,7 @@ pub(super) fn check_entry(
         control::check_named_lease_allowed(&entry.name).map_err(Error::setting("lease"))?;
     }
     let record = entry.record();
-    check_storable(&record, &[], entry.run_limits, group).map_err(Error::from)?;
+    check_storable(&record, &[], group).map_err(Error::from)?;
     Ok(record)
 }
 

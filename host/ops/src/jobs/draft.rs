@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aedile_log::Log;
 use aedile_runtime::control::{
-    Action, KnownFacts, Revision, check_storable, missing_grants, requested_grants,
+    Action, KnownFacts, Record, Revision, check_storable, missing_grants, requested_grants,
 };
 use aedile_storage::Store;
 
@@ -19,7 +19,6 @@ use crate::change::deploy::{SKIPPED_PREFLIGHT, Upload};
 use crate::change::module::{Location, Module};
 use crate::change::nodes::LiveNodes;
 use crate::change::preflight::Preflights;
-use crate::change::version_settings::VersionSettings;
 use crate::{Author, Cluster, Edit, Editor, Error, Grants, Outcome, Report, describe};
 
 /// What remains to be done for a job.
@@ -107,7 +106,7 @@ impl Drafter<'_> {
         self.check_owner(owner)?;
         let history = History::read(&self.log.view().state, name);
         let live = editor.versions().live;
-        let live = live.map(|live| editor.settings(live.number, live.record));
+        let live = live.map(|live| live.record);
         check_replaceable(entry, &module, live.as_ref())?;
 
         let pruned = known.as_ref().filter(|job| !job.is_deployed());
@@ -124,7 +123,7 @@ impl Drafter<'_> {
         }
 
         let mut kept = grants.kept;
-        if entry.settings.enabled && !report.record.enabled {
+        if entry.settings.enabled && !report.record.spec.enabled {
             let (by, remedy) = (history.disabling(), format!("aedile plugin enable {name}"));
             kept.push(Kept::new(Action::Disable, by, "it was disabled", remedy));
         }
@@ -175,7 +174,7 @@ impl Drafter<'_> {
         };
         let due = match (outcome, report.rests_since) {
             (JobOutcome::Valid, Some(last)) => {
-                let interval = report.record.schedule.settings().interval;
+                let interval = report.record.spec.schedule.interval();
                 let interval = interval.unwrap_or(module.inspection.manifest.schedule.interval);
                 i64::try_from(interval.as_millis())
                     .ok()
@@ -186,13 +185,13 @@ impl Drafter<'_> {
         };
         let in_force = match (outcome, live) {
             // The file can stop a job even if it may change nothing else.
-            (JobOutcome::Skipped, Some(live)) if live.record.enabled && !entry.settings.enabled => {
+            (JobOutcome::Skipped, Some(live)) if live.spec.enabled && !entry.settings.enabled => {
                 let mut disable = editor.draft_edit(&Edit::Disable)?;
                 disable.group = report.group;
                 editor.describe(&mut disable).await;
                 job.outcome = JobOutcome::Valid;
                 job.changes.clone_from(&disable.live_changes);
-                let settings = disable.settings();
+                let settings = disable.record.clone();
                 job.step = JobStep::Disable(Box::new(disable));
                 settings
             }
@@ -203,12 +202,12 @@ impl Drafter<'_> {
                     [] => report.differences().unwrap_or_default(),
                     changes => changes.to_vec(),
                 };
-                let settings = report.settings();
+                let settings = report.record.clone();
                 job.step = JobStep::Deploy(Box::new(upload), Box::new(report));
                 settings
             }
             _ => {
-                let settings = report.settings();
+                let settings = report.record.clone();
                 report.revision = job.revision;
                 job.step = JobStep::awaiting(report);
                 settings
@@ -227,7 +226,7 @@ impl Drafter<'_> {
         editor: &Editor<'_>,
         history: &History,
     ) -> Result<Decision, Fault> {
-        let base = upload.base(editor)?.map(|base| base.record);
+        let base = upload.base(editor)?;
         let held = upload.inherited(base.as_ref());
         let state = &self.log.view().state;
         let earlier = upload.pruned().or(base.as_ref());
@@ -237,7 +236,7 @@ impl Drafter<'_> {
             plugin: &entry.name,
             listed: &grants::listed(entry, upload.requested()),
             offered: &permissions(&offered.names, &offered.kv_prefixes),
-            held: &permissions(&held.grants, &held.kv_prefixes),
+            held: &permissions(&held.spec.grants, &held.spec.kv_prefixes),
             requested: upload.requested(),
             requested_before: before.as_deref(),
             history,
@@ -252,7 +251,7 @@ impl Drafter<'_> {
         &self,
         editor: &Editor<'_>,
         history: &History,
-        live: Option<&VersionSettings>,
+        live: Option<&Record>,
         report: &Report,
     ) -> Option<Kept> {
         let name = editor.name;
@@ -266,7 +265,7 @@ impl Drafter<'_> {
             return None;
         }
         let rollback =
-            history.undone_rollback(live.or(history.before_pruning())?, &report.settings())?;
+            history.undone_rollback(live.or(history.before_pruning())?, &report.record)?;
         let what = if history.begins_with(rollback) {
             "this may be the pruned version that was rolled back"
         } else {
@@ -288,7 +287,7 @@ impl Drafter<'_> {
         match outcome {
             JobOutcome::Valid => {
                 let group = self.group;
-                check_storable(&report.record, &report.requested, report.run_limits, group)?;
+                check_storable(&report.record, &report.requested, group)?;
                 self.nodes.check_name_is_free(name)?;
                 upload.check_store(cluster, editor).await?;
                 if self.options.force {
@@ -321,25 +320,19 @@ impl Drafter<'_> {
     }
 
     /// `due` is the next run of an interval, if that is known.
-    fn add_timetable(
-        &self,
-        job: &mut Job,
-        module: &Module,
-        settings: &VersionSettings,
-        due: Option<i64>,
-    ) {
+    fn add_timetable(&self, job: &mut Job, module: &Module, settings: &Record, due: Option<i64>) {
         let manifest = &module.inspection.manifest;
         let now = self.cluster.clock.unix();
         (job.schedule, job.next_runs) =
             timetable::describe(settings, manifest.schedule.interval, now, due);
-        job.cron.clone_from(&settings.record.schedule.cron);
+        job.cron.clone_from(&settings.spec.schedule.cron);
         let state = &self.log.view().state;
-        let requested = requested_grants(state, &job.plugin, &settings.record);
+        let requested = requested_grants(state, &job.plugin, settings);
         let requested = requested.as_ref().unwrap_or(&manifest.grants);
         let stays_removed = job.revision.is_none() && job.outcome == JobOutcome::Skipped;
         if stays_removed
-            || !settings.record.enabled
-            || !missing_grants(requested, &settings.record).is_empty()
+            || !settings.spec.enabled
+            || !missing_grants(requested, settings).is_empty()
         {
             job.next_runs.clear();
         }
@@ -350,10 +343,10 @@ impl Drafter<'_> {
 fn check_replaceable(
     entry: &JobEntry,
     module: &Module,
-    live: Option<&VersionSettings>,
+    live: Option<&Record>,
 ) -> Result<(), Fault> {
     let (name, own) = (&entry.name, module.name());
-    let runs_own_module = live.is_some_and(|live| live.record.module.digest().is_some());
+    let runs_own_module = live.is_some_and(|live| live.module.digest().is_some());
     if runs_own_module && module.location == Location::Binary {
         let text = format!(
             "it runs a module of your own, which the built-in `{own}` would replace; add `module`, \

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use aedile_builtins::{find_job, jobs};
 use aedile_engine::Grant;
+use aedile_runtime::JobSpec;
 use aedile_runtime::control::{self, Record, check_scope, instance_of, is_plugin_name, module_of};
 use aedile_runtime::source::{SETTINGS_KEYS, SettingsError, check_keys, settings_of, warnings_of};
-use aedile_runtime::{PluginSettings, RunLimits};
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
@@ -40,8 +40,7 @@ pub struct JobEntry {
     pub name: String,
     /// A path or an `oci://` reference; `None` for a built-in job.
     pub module: Option<String>,
-    pub(super) settings: PluginSettings,
-    pub(super) run_limits: RunLimits,
+    pub(super) settings: JobSpec,
     pub(super) warnings: Vec<String>,
     pub(super) lines: KeyLines,
 }
@@ -210,7 +209,7 @@ impl JobEntry {
             Some(_) => Location::Store,
             None => check_builtin(name).map(|()| Location::Binary)?,
         };
-        let (mut settings, run_limits) = settings_of(table, location.default_run_limits(name))?;
+        let mut settings = settings_of(table, location.default_run_limits(name))?;
         for permissions in [&mut settings.grants, &mut settings.kv_prefixes] {
             permissions.sort();
             permissions.dedup();
@@ -218,7 +217,7 @@ impl JobEntry {
         let shortest = Duration::from_millis(MIN_INTERVAL_MS);
         if settings
             .schedule
-            .interval
+            .interval()
             .is_some_and(|interval| interval < shortest)
         {
             let reason = format!("must be at least {MIN_INTERVAL_MS}ms");
@@ -234,7 +233,6 @@ impl JobEntry {
             name: name.to_owned(),
             module: module.map(str::to_owned),
             settings,
-            run_limits,
             warnings: warnings_of(table),
             lines,
         })
@@ -246,8 +244,7 @@ impl JobEntry {
     }
 
     pub(super) fn file_settings(&self) -> FileSettings {
-        let settings = FileSettings::new(Path::new(&self.name), self.settings.clone(), true);
-        settings.with_run_limits(self.run_limits)
+        FileSettings::new(Path::new(&self.name), self.settings.clone(), true)
     }
 
     /// What the entries with the same module have in common.
@@ -380,7 +377,10 @@ grants = [\"sql.query\"]
         ] {
             let text = format!("[[job]]\nname = \"http.a\"\n{keys}");
             let file = JobsFile::parse(text.as_bytes()).expect(keys);
-            assert_eq!(file.entries[0].run_limits.attempts, expected, "{keys}");
+            assert_eq!(
+                file.entries[0].settings.run_limits.attempts, expected,
+                "{keys}"
+            );
         }
     }
 
@@ -441,7 +441,8 @@ grants = [\"sql.query\"]
     #[test]
     fn a_message_about_the_configuration_gets_the_line_of_its_key() {
         let entries = JobsFile::parse(FILE.as_bytes()).expect("valid").entries;
-        let blamed = |entry: &JobEntry, text| entry.lines.blamed_by(text, &entry.settings.config);
+        let blamed =
+            |entry: &JobEntry, text| entry.lines.blamed_by(text, &entry.settings.config_value());
         for (message, line) in [
             ("the database `app` is not listed", 6),
             ("`database` is empty, unlike `statements`", 6),

@@ -8,7 +8,6 @@ use super::draft::{Drafter, JobStep};
 use super::report::{Fault, GROUP_KEY};
 use super::{Job, JobOutcome, Removal};
 use crate::change::repeats::CUTS_RUN_SHORT;
-use crate::change::version_settings::VersionSettings;
 use crate::{Difference, Edit, Editor, Error, Report};
 
 impl Drafter<'_> {
@@ -79,10 +78,8 @@ impl Drafter<'_> {
             if !known.is_some_and(KnownJob::is_deployed) {
                 return Ok(());
             }
-            let mut join = editor.draft_latest(|_, latest| {
-                let record = editor.attribute(latest.record.clone(), Action::Set);
-                Ok(VersionSettings { record, ..*latest })
-            })?;
+            let mut join = editor
+                .draft_latest(|_, latest| Ok(editor.attribute(latest.clone(), Action::Set)))?;
             self.sign(&mut join, "joined");
             self.nodes.older().check_change(&join)?;
             (job.outcome, job.step) = (JobOutcome::Valid, JobStep::Join(Box::new(join)));

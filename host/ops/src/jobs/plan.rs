@@ -256,7 +256,7 @@ fn proposed_configs(state: &State, file: &JobsFile, options: &ApplyOptions) -> P
         configs.extend(members.map(|job| (job.name, Value::Null)));
     }
     for entry in &file.entries {
-        configs.insert(entry.name.clone(), entry.settings.config.clone());
+        configs.insert(entry.name.clone(), entry.settings.config_value());
     }
     configs
 }

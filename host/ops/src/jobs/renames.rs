@@ -43,15 +43,23 @@ impl Identity {
 fn can_delete(grants: &[Grant], record: &Record) -> bool {
     let deletes_keys = |grant: &Grant| grant.to_string() == "commands.delete-kv";
     grants.iter().any(Grant::destructive)
-        || (!record.kv_prefixes.is_empty() && grants.iter().any(deletes_keys))
+        || (!record.spec.kv_prefixes.is_empty() && grants.iter().any(deletes_keys))
 }
 
 /// A job's live version, if that runs and can delete.
 fn deleting_version(state: &State, name: &str) -> Option<Record> {
     let record = Versions::of(state, name, None).live?.record;
-    let granted = || Vec::from_iter(record.grants.iter().filter_map(|grant| grant.parse().ok()));
+    let granted = || {
+        Vec::from_iter(
+            record
+                .spec
+                .grants
+                .iter()
+                .filter_map(|grant| grant.parse().ok()),
+        )
+    };
     let requested = requested_grants(state, name, &record).unwrap_or_else(granted);
-    let runs = record.enabled && missing_grants(&requested, &record).is_empty();
+    let runs = record.spec.enabled && missing_grants(&requested, &record).is_empty();
     (runs && can_delete(&requested, &record)).then_some(record)
 }
 
@@ -87,7 +95,7 @@ pub(super) fn obstacle_to_rename(
 /// would prevent a repeat.
 fn awaits_leader(state: &State, name: &str) -> bool {
     unrecorded_run_time(state, name).is_some()
-        && (Versions::of(state, name, None).live).is_some_and(|live| live.record.enabled)
+        && (Versions::of(state, name, None).live).is_some_and(|live| live.record.spec.enabled)
         && !Repetition::of_live(state, name).is_some_and(Repetition::is_harmless)
 }
 
@@ -220,7 +228,7 @@ impl<'a> Absentees<'a> {
             old.name,
             risks.join("; ")
         );
-        (new.enabled && !risks.is_empty()).then_some(text)
+        (new.spec.enabled && !risks.is_empty()).then_some(text)
     }
 
     /// What could go wrong if `new` is meant to replace `old`.
@@ -229,13 +237,13 @@ impl<'a> Absentees<'a> {
         let mut risks = Vec::new();
         let is_restricted = old.latest.as_ref().is_some_and(|record| {
             let requested = requested_grants(state, name, record).unwrap_or_default();
-            !record.enabled || !missing_grants(&requested, record).is_empty()
+            !record.spec.enabled || !missing_grants(&requested, record).is_empty()
         });
         if is_restricted {
             risks.push("that job's disable or revocation does not bind this one".to_owned());
         }
-        let schedule = &new.record.schedule;
-        if schedule.cron.is_none() && !schedule.on_demand && new.rests_since.is_none() {
+        let schedule = &new.record.spec.schedule;
+        if schedule.is_interval() && new.rests_since.is_none() {
             let although = |time| format!(", although that one ran at {}", format::time(time));
             let last_run = last_begun_time(state, name)
                 .map(although)

@@ -62,7 +62,9 @@ impl Fault {
         let line = match (self.key, &self.error) {
             (Some(key), _) => entry.lines.line(key),
             (None, Error::Setting { name, .. }) => entry.lines.line(name),
-            (None, _) => entry.lines.blamed_by(&message, &entry.settings.config),
+            (None, _) => entry
+                .lines
+                .blamed_by(&message, &entry.settings.config_value()),
         };
         Mistake {
             line,
@@ -172,14 +174,15 @@ pub struct Job {
 impl Job {
     /// The held run that can be approved together with the job's deploy. A disabled job has none.
     pub fn approvable(&self) -> Option<&HeldRun> {
-        let will_run = matches!(&self.step, JobStep::Deploy(_, report) if report.record.enabled);
+        let will_run =
+            matches!(&self.step, JobStep::Deploy(_, report) if report.record.spec.enabled);
         self.held.as_ref().filter(|_| will_run)
     }
 
     /// Makes the job's deploy approve that run.
     pub fn approve(&mut self) {
         if let JobStep::Deploy(_, report) = &mut self.step {
-            report.approves = report.record.enabled;
+            report.approves = report.record.spec.enabled;
         }
     }
 

@@ -140,7 +140,9 @@ impl JobsPlan {
     async fn await_disabled(&mut self, log: &Log) -> Ending {
         let changes: Vec<_> = (self.jobs.iter())
             .filter_map(|job| match &job.step {
-                JobStep::Await(report) if report.had_live_version && !report.record.enabled => {
+                JobStep::Await(report)
+                    if report.had_live_version && !report.record.spec.enabled =>
+                {
                     Some((&**report, job.revision.filter(|number| *number > 0)?))
                 }
                 _ => None,
@@ -213,7 +215,7 @@ impl JobsPlan {
 /// The jobs that change.
 fn in_order_of_writing(jobs: &mut [Job]) -> Vec<&mut Job> {
     let config = |job: &Job| match &job.step {
-        JobStep::Deploy(_, report) => report.record.config.clone().into(),
+        JobStep::Deploy(_, report) => report.record.spec.config.clone().into(),
         _ => serde_json::Value::Null,
     };
     let configs: Vec<_> = jobs.iter().map(|job| (&*job.plugin, config(job))).collect();
@@ -226,7 +228,7 @@ fn in_order_of_writing(jobs: &mut [Job]) -> Vec<&mut Job> {
 /// Whether the command has written a revision that has since had a successful tick.
 fn has_run(job: &Job) -> bool {
     let is_accepted = matches!(&job.rollout, Some(rollout) if rollout.verdict == Verdict::Accepted);
-    let is_enabled = matches!(&job.step, JobStep::Await(report) if report.record.enabled);
+    let is_enabled = matches!(&job.step, JobStep::Await(report) if report.record.spec.enabled);
     job.outcome == JobOutcome::Written && is_accepted && is_enabled
 }
 

@@ -92,7 +92,7 @@ fn needs_api(state: &State, plugin: &str) -> bool {
     };
     let uses_api =
         |grant: &String| grant.starts_with("records.") || grant.starts_with("streams.delete");
-    record.enabled && !record.removed && record.grants.iter().any(uses_api)
+    record.spec.enabled && !record.removed && record.spec.grants.iter().any(uses_api)
 }
 
 /// The warnings about the replicated state.
@@ -235,10 +235,11 @@ pub(crate) fn prefixes<'a>(builtins: &'a [Builtin], kind: &str) -> Vec<(&'a str,
         let schema = manifest
             .and_then(|manifest| manifest.config_schema)
             .unwrap_or_default();
-        for prefix in annotated(&schema, &builtin.settings.config, kind) {
-            found.push((builtin.name.as_str(), prefix));
-        }
-    }
+        for (name, value) in &builtin.settings.config {
+ let listed = annotated(&schema["properties"][name], value, kind);
+ found.extend(listed.into_iter().map(|prefix| (builtin.name.as_str(), prefix)));
+ }
+}
     found
 }
 

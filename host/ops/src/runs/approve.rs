@@ -70,7 +70,7 @@ impl Editor<'_> {
 
     async fn is_enabled(&self, clock: &SharedClock) -> Result<bool, Error> {
         let current = self.current_to_run(clock).await?;
-        Ok(current.wanted(self.name)?.enabled)
+        Ok(current.wanted(self.name)?.spec.enabled)
     }
 }
 

@@ -142,7 +142,7 @@ fn has_changed_since(state: &State, plugin: &str, time: i64) -> bool {
     let mut earlier = earlier.map_while(|number| control::revision(state, plugin, number)?.ok());
     let then = earlier.find(|then| then.record.at_ms <= time && then.record.canary == 0);
     then.is_some_and(|then| {
-        then.record.config != live.record.config
+        then.record.spec.config != live.record.spec.config
             || then.record.module.digest() != live.record.module.digest()
     })
 }

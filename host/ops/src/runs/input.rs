@@ -49,7 +49,7 @@ async fn grants(editor: &Editor<'_>) -> Result<Option<Vec<String>>, Error> {
     }
     // The live version serves the request.
     let live = editor.versions().live.map(|live| live.record);
-    Ok(live.or(current.record).map(|record| record.grants))
+    Ok(live.or(current.record).map(|record| record.spec.grants))
 }
 
 fn check_approval(input: &str) -> Result<(), String> {

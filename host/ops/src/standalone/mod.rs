@@ -137,7 +137,7 @@ pub(crate) async fn declare(
 
 /// Says that PicoMQ has started on a standalone database, until an operator has resumed cleaning.
 pub fn picomq_arrival(state: &State) -> Option<String> {
-    let is_off = |name: &&str| matches!(control::latest(state, name), Some(Ok(latest)) if !latest.record.enabled);
+    let is_off = |name: &&str| matches!(control::latest(state, name), Some(Ok(latest)) if !latest.record.spec.enabled);
     (Mode::of(state).picomq_arrived_later() && is_off(&PICOMQ_PLUGINS[0])).then(|| {
         format!(
             "PicoMQ has started on this standalone database, so Aedile no longer truncates its log. \

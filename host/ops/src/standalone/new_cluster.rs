@@ -148,7 +148,7 @@ fn enabled_jobs(state: &State) -> Vec<String> {
         Some(Ok(latest)) => {
             let record = latest.record;
             let is_backup = name == BACKUP_PLUGIN && record.module == ModuleRef::Embedded;
-            record.enabled && !record.removed && !is_backup
+            record.spec.enabled && !record.removed && !is_backup
         }
         _ => true,
     });

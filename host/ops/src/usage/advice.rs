@@ -164,7 +164,7 @@ impl<'a> Advisor<'a> {
     /// A revision overrides the nodes' flags and files.
     fn enabled_by_revision(&self, plugin: &str) -> Option<bool> {
         let revision = control::latest(self.state, plugin)?.ok()?;
-        Some(revision.record.enabled)
+        Some(revision.record.spec.enabled)
     }
 
     /// Whether a default plugin is still enabled.

@@ -184,9 +184,10 @@ pub(crate) fn lost_successes(
 /// The run in the last record before its end, if a tick has ended it.
 fn completed_run(state: &State, plugin: &str, record: &[u8]) -> Option<RunIdentity> {
     let run = OpenRunSummary::parse(record)?;
-    let limits = control::run_limits(state, plugin, control::latest_number(state, plugin));
+    let latest = control::latest(state, plugin).and_then(Result::ok);
+    let has_limits = latest.is_some_and(|latest| latest.record.spec.run_limits.can_end_run());
     // With limits, a run that ends between attempts has been given up.
-    (run.attempt.is_some() || !limits.can_end_run()).then_some(run.identity)
+    (run.attempt.is_some() || !has_limits).then_some(run.identity)
 }
 
 /// Whether a snapshot lacks a decision that the `former` state had. A restore chooses its own.
@@ -247,16 +248,12 @@ fn must_wait(former: &State, current: &State, plugin: &str, lost: &[Decision]) -
     if is_answered || current_wait(current, plugin).is_some() {
         return false;
     }
-    let settings = |state| {
-        let latest = control::latest(state, plugin)?.ok()?;
-        Some((
-            latest.record,
-            control::run_limits(state, plugin, latest.number),
-        ))
-    };
-    let is_repeated = match (settings(former), settings(current)) {
-        (Some((wanted, wanted_limits)), Some((latest, limits))) => {
-            !since.is_empty() && wanted.same_setting(&latest) && wanted_limits == limits
+    let is_repeated = match (
+        control::latest(former, plugin),
+        control::latest(current, plugin),
+    ) {
+        (Some(Ok(wanted)), Some(Ok(latest))) => {
+            !since.is_empty() && wanted.record.same_setting(&latest.record)
         }
         _ => false,
     };

@@ -1,6 +1,5 @@
-//! A node's outside services, and the settings that the released `RuntimeOptions` has no field for.
+//! A node's outside services, and further settings.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use crate::control::archiving::ProposedConfigs;
 use crate::control::listings::Listings;
 use crate::control::{NodeConfig, builtin_record};
 use crate::model::options::{Builtin, RuntimeOptions};
-use crate::model::run_limits::RunLimits;
 use crate::model::stop_progress::StopProgress;
 use crate::model::trash::Delays;
 
@@ -65,8 +63,6 @@ pub struct Services {
     /// instances; their own settings are only compared with it. Such a revision has a `version`. One
     /// without it depends on the node's configuration, so that a plugin disabled there stays stopped.
     pub standby: Vec<Builtin>,
-    /// The run limits of built-in plugins by name, beside their settings in [`RuntimeOptions::builtins`].
-    pub builtin_run_limits: BTreeMap<String, RunLimits>,
 }
 
 /// The consequence of trimming without [`Services::picomq`].
@@ -106,8 +102,8 @@ impl Services {
         ];
         let record = |builtin: &Builtin, loaded: bool| {
             let mut record = builtin_record(builtin.settings.clone(), Vec::new());
-            record.enabled &= loaded;
-            let configured = loaded || !record.config.is_empty();
+            record.spec.enabled &= loaded;
+            let configured = loaded || !record.spec.config.is_empty();
             configured.then(|| (builtin.name.clone(), Some(record)))
         };
         let standby = self
@@ -123,8 +119,8 @@ impl Services {
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
             has_trash: Delays::new(options.min_age, self.trash).trash > options.min_age,
             plugins: standby.chain(loaded).collect(),
-            run_limits: self.builtin_run_limits.clone(),
             listings: self.listings(),
+            ..NodeConfig::default()
         }
     }
 

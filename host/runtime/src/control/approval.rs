@@ -3,20 +3,15 @@
 
 use aedile_engine::Grant;
 use aedile_state::State;
-use serde::Deserialize;
 
 use super::instance::instance_of;
 use super::read::numbers;
-use super::{Record, missing_grants, revision, revision_key};
+use super::stored::Annex;
+use super::{Record, missing_grants, revision};
 
 fn stored(state: &State, name: &str, number: u64) -> Option<Vec<Grant>> {
-    #[derive(Deserialize)]
-    struct Stored {
-        requests: Vec<String>,
-    }
-    let stored: Stored = serde_json::from_slice(state.kv_get(&revision_key(name, number))?).ok()?;
-    let names = stored.requests.iter();
-    Some(names.filter_map(|name| name.parse().ok()).collect())
+    let names = Annex::of(state, name, number).requests?;
+    Some(names.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
 /// Whether revision `number` has the grants that its module is known to request.

@@ -47,7 +47,7 @@ pub(crate) fn all(state: &State, proposed: &ProposedConfigs) -> Vec<(String, Arc
             && !configs.contains_key(&job)
             && let Some(live) = Versions::of(state, &job, None).live
         {
-            configs.insert(job, live.record.config.into());
+            configs.insert(job, live.record.spec.config.into());
         }
     }
     let archiving = |(job, config): (String, Value)| {

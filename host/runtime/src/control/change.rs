@@ -6,10 +6,10 @@ use aedile_state::State;
 use super::group::is_pruning;
 use super::versions::Versions;
 use super::{
-    Action, Damage, Damaged, LimitChanges, ModuleRef, Record, Revision, Schedule, before, history,
-    latest, revision, uses_local_settings,
+    Action, Damage, Damaged, ModuleRef, Record, Revision, before, history, latest, revision,
+    uses_local_settings,
 };
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 
 /// Maximum length of an author's name, in characters.
 const MAX_AUTHOR_CHARS: usize = 128;
@@ -64,13 +64,12 @@ pub fn current<E: From<ChangeError>>(
             removed: Some(revision),
         },
         Some(Ok(Revision { number, record })) if uses_local_settings(state, name, number) => {
-            let enabled = record.enabled;
+            let enabled = record.spec.enabled;
+            let mut record = defaults()?.unwrap_or(record);
+            record.spec.enabled = enabled;
             Current {
                 previous: number,
-                record: Some(Record {
-                    enabled,
-                    ..defaults()?.unwrap_or(record)
-                }),
+                record: Some(record),
                 removed: None,
             }
         }
@@ -120,19 +119,11 @@ impl Current {
 
 /// The record of a built-in plugin that has no revision, built from a node's local settings
 /// and the grants in the manifest.
-pub fn builtin_record(set: PluginSettings, grants: Vec<String>) -> Record {
-    let mut record = Record::new(Action::Reset, ModuleRef::Embedded, String::new());
-    record.enabled = set.enabled;
-    record.fenced = set.fenced;
-    record.lease = set.lease;
-    record.grants = grants;
-    record.kv_prefixes = set.kv_prefixes;
-    record.schedule = Schedule::of(&set.schedule);
-    if let serde_json::Value::Object(values) = set.config {
-        record.config = values;
+pub fn builtin_record(settings: JobSpec, grants: Vec<String>) -> Record {
+    Record {
+        spec: JobSpec { grants, ..settings },
+        ..Record::new(Action::Reset, ModuleRef::Embedded, String::new())
     }
-    record.limits = LimitChanges::of(&set.limits);
-    record
 }
 
 /// A rollback that can be written.
@@ -214,12 +205,12 @@ pub fn prepare_rollback(
     // A pruned job keeps its disable, which an operator's removal ends.
     let is_deployed = newest.is_ok_and(|newest| !newest.record.removed);
     if !is_deployed && !is_pruning(state, name, number) {
-        record.enabled = target.record.enabled;
+        record.spec.enabled = target.record.spec.enabled;
     }
-    let mut revoked = target.record.grants.clone();
-    revoked.retain(|grant| !record.grants.contains(grant));
-    let prefixes = target.record.kv_prefixes.iter();
-    let prefixes = prefixes.filter(|prefix| !record.kv_prefixes.contains(prefix));
+    let mut revoked = target.record.spec.grants.clone();
+    revoked.retain(|grant| !record.spec.grants.contains(grant));
+    let prefixes = target.record.spec.kv_prefixes.iter();
+    let prefixes = prefixes.filter(|prefix| !record.spec.kv_prefixes.contains(prefix));
     revoked.extend(prefixes.map(|prefix| format!("kv-prefix={prefix}")));
     let mut notes = Vec::new();
     if !revoked.is_empty() {
@@ -229,7 +220,7 @@ pub fn prepare_rollback(
             revoked.join(" ")
         ));
     }
-    if !record.enabled {
+    if !record.spec.enabled {
         notes.push("the plugin stays disabled".to_owned());
     }
     Ok(Rollback {

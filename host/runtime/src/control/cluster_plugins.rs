@@ -152,7 +152,7 @@ impl ClusterPlugin {
             .revision
             .and_then(|number| revision(state, name, number)?.ok());
         running.is_some_and(|Revision { number, record }| {
-            record.enabled && is_on_probation(state, name, number)
+            record.spec.enabled && is_on_probation(state, name, number)
         })
     }
 }
@@ -187,20 +187,24 @@ impl RunningSettings {
             return Some(Self::new(
                 grants,
                 kv_prefixes,
-                record.map(|record| record.config),
+                record.map(|record| record.spec.config),
             ));
         };
         let record = revision(state, name, number)?.ok()?.record;
         if !uses_local_settings(state, name, number) {
             return Some(Self::new(
-                record.grants,
-                record.kv_prefixes,
-                Some(record.config),
+                record.spec.grants,
+                record.spec.kv_prefixes,
+                Some(record.spec.config),
             ));
         }
         Some(match configured() {
-            Some(local) => Self::new(record.grants, local.kv_prefixes, Some(local.config)),
-            None => Self::new(record.grants, record.kv_prefixes, None),
+            Some(local) => Self::new(
+                record.spec.grants,
+                local.spec.kv_prefixes,
+                Some(local.spec.config),
+            ),
+            None => Self::new(record.spec.grants, record.spec.kv_prefixes, None),
         })
     }
 

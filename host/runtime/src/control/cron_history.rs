@@ -34,7 +34,7 @@ pub(crate) fn records(state: &State, plugin: &str, newest: u64) -> impl Iterator
 
 /// A canary's schedule is not in force.
 pub(crate) fn is_in_force(record: &Record) -> bool {
-    record.canary == 0 || !record.enabled
+    record.canary == 0 || !record.spec.enabled
 }
 
 /// The latest revision that is neither a canary nor a removal.
@@ -49,7 +49,7 @@ pub(crate) fn since_set(
     cron: Option<&str>,
 ) -> impl Iterator<Item = Record> {
     records.filter(is_in_force).take_while(move |record| {
-        record.enabled && !record.removed && record.schedule.cron.as_deref() == cron
+        record.spec.enabled && !record.removed && record.spec.schedule.cron.as_deref() == cron
     })
 }
 
@@ -61,7 +61,12 @@ pub fn inherit_cron_times(
     next: &Record,
     former: &str,
 ) -> Option<Command> {
-    let cron = next.schedule.cron.as_deref().filter(|_| next.enabled)?;
+    let cron = next
+        .spec
+        .schedule
+        .cron
+        .as_deref()
+        .filter(|_| next.spec.enabled)?;
     let records = records(state, former, latest_number(state, former));
     let first = since_set(records, Some(cron)).last()?;
     let handover = Handover {

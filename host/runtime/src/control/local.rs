@@ -7,7 +7,8 @@
 use aedile_state::State;
 use serde::{Deserialize, Serialize};
 
-use super::{Action, ModuleRef, Record, first_number, history, revision, revision_key};
+use super::stored::Annex;
+use super::{Action, ModuleRef, Record, first_number, history, revision};
 
 /// Where a revision's settings come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,16 +20,6 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// The source in a stored record. `None` if version 0.1.0 wrote it.
-    pub(super) fn stored(value: &[u8]) -> Option<Self> {
-        #[derive(Deserialize)]
-        struct Stored {
-            settings: Source,
-        }
-        let stored: Stored = serde_json::from_slice(value).ok()?;
-        Some(stored.settings)
-    }
-
     /// The source for `record` as the plugin's next revision.
     pub(super) fn of_next(state: &State, name: &str, record: &Record) -> Self {
         let local = match record.action {
@@ -38,7 +29,8 @@ impl Source {
                 let earlier = revision(state, name, target).and_then(Result::ok);
                 uses_local_settings(state, name, target)
                     && !is_revoked_since(state, name, target)
-                    && earlier.is_some_and(|earlier| earlier.record.schedule == record.schedule)
+                    && earlier
+                        .is_some_and(|earlier| earlier.record.spec.schedule == record.spec.schedule)
             }),
             _ => false,
         };
@@ -60,8 +52,7 @@ fn is_switch(record: &Record) -> bool {
 /// Whether a revision only enables or disables a built-in plugin, so that each node runs it with
 /// the settings from its own configuration.
 pub fn uses_local_settings(state: &State, name: &str, number: u64) -> bool {
-    let value = state.kv_get(&revision_key(name, number));
-    value.and_then(Source::stored) == Some(Source::Local)
+    Annex::of(state, name, number).settings == Some(Source::Local)
 }
 
 /// Whether no command has given the plugin settings that are still in effect.

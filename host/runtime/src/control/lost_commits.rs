@@ -92,7 +92,7 @@ pub(crate) fn is_wait(record: &Record) -> bool {
 pub(crate) fn current_wait(state: &State, name: &str) -> Option<Record> {
     numbers(state, name)
         .map_while(|number| Some(revision(state, name, number)?.ok()?.record))
-        .take_while(|record| !record.enabled && !record.removed)
+        .take_while(|record| !record.spec.enabled && !record.removed)
         .find(|record| record.action == Action::Disable)
         .filter(is_wait)
 }

@@ -8,7 +8,7 @@
 //!
 //! # Keys below [`PREFIX`]
 //! - `<name>/rev/NNNNNNNNNN`: a [`Record`] as JSON, numbered consecutively from 1. It
-//!   contains the complete settings after the change, except the run limits and the group, which are stored beside it.
+//!   contains the complete settings after the change.
 //! - `<name>/run/…`: a [`RunRequest`], which is deleted once its [`RequestedRun`] has ended.
 //!
 //! [`StepDown`] requests are stored below `aedile/lease/`.
@@ -61,6 +61,7 @@ pub(crate) mod standalone;
 pub(crate) mod state_version;
 mod step_down;
 pub(crate) mod stop_file;
+mod stored;
 pub(crate) mod unchanged;
 pub(crate) mod unproven;
 pub(crate) mod unsettled;
@@ -105,7 +106,7 @@ pub use prune::Prune;
 pub use prune::delete_keys;
 pub use read::{Damage, Damaged, Revision, before, first_number, history, latest, names, revision};
 pub use read::{latest_number, not_exercised_by_canary};
-pub use record::{Action, LimitChanges, ModuleRef, Record, Schedule, StoredModule};
+pub use record::{Action, ModuleRef, Record, StoredModule};
 pub use repetition::Repetition;
 pub use requested::finish::{cancel_run, record_cancellations};
 pub use requested::lookup::{RequestFilter, Tables};
@@ -132,13 +133,13 @@ pub(crate) use step_down::step_downs;
 pub use step_down::{COOL_DOWN, LONGEST_COOL_DOWN, StepDown, ask_to_step_down};
 pub use unproven::{awaited_promotion, why_unproven};
 pub use unsettled::{Doubt, UnsettledRun, retry_advice};
-pub use upgrade::run_limits::run_limits;
 pub use versions::Versions;
 pub use waiting::{WaitKind, WaitReason};
 pub use write::{ControlError, WriteOutcome, write};
 pub use write::{WriteOptions, check_storable, write_revision};
 
-pub use crate::model::settings::DEFAULT_GRANTS;
+pub use crate::model::limit_changes::LimitChanges;
+pub use crate::model::spec::{DEFAULT_GRANTS, Schedule};
 
 /// Key prefix of plugin revisions and run requests.
 pub const PREFIX: &str = "aedile/plugin/";

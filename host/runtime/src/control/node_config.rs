@@ -26,9 +26,9 @@ pub struct NodeConfig {
     pub(crate) has_trash: bool,
     /// The configured settings of the built-in plugins. `None` is too large to report.
     pub plugins: BTreeMap<String, Option<Record>>,
-    /// The configured run limits of the built-in plugins that have any.
+    /// The run limits of those that have any, because the JSON of `plugins` lacks them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub run_limits: BTreeMap<String, RunLimits>,
+    pub(crate) run_limits: BTreeMap<String, RunLimits>,
     /// The plugins that have an origin, a database or a secret.
     pub(crate) listings: Listings,
 }
@@ -57,12 +57,23 @@ impl NodeConfig {
     }
 
     pub(super) fn in_heartbeat(heartbeat: &Heartbeat) -> Self {
-        Self::deserialize(&heartbeat.config).unwrap_or_default()
+        let mut config = Self::deserialize(&heartbeat.config).unwrap_or_default();
+        for (name, limits) in std::mem::take(&mut config.run_limits) {
+            if let Some(Some(record)) = config.plugins.get_mut(&name) {
+                record.spec.run_limits = limits;
+            }
+        }
+        config
     }
 
     /// Encodes the configuration for a heartbeat.
     pub(crate) fn report(mut self) -> serde_json::Value {
-        for settings in self.plugins.values_mut() {
+        for (name, settings) in &mut self.plugins {
+            if let Some(record) = settings
+                && !record.spec.run_limits.is_empty()
+            {
+                self.run_limits.insert(name.clone(), record.spec.run_limits);
+            }
             settings
                 .take_if(|record| serde_json::json!(record).to_string().len() > MAX_REPORTED_BYTES);
         }

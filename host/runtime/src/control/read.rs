@@ -4,7 +4,8 @@ use aedile_engine::Grant;
 use aedile_state::{State, keys_descending};
 
 use super::approval::is_approved;
-use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, run_limits};
+use super::stored::Annex;
+use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, upgrade};
 use crate::model::not_exercised::NotExercised;
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
@@ -51,14 +52,7 @@ pub struct Damaged {
 
 /// What the canary that revision `number` promoted could not exercise.
 pub fn not_exercised_by_canary(state: &State, name: &str, number: u64) -> Vec<NotExercised> {
-    #[derive(serde::Deserialize)]
-    struct Stored {
-        not_exercised: Vec<NotExercised>,
-    }
-    let value = state
-        .kv_get(&revision_key(name, number))
-        .unwrap_or_default();
-    serde_json::from_slice(value).map_or(Vec::new(), |stored: Stored| stored.not_exercised)
+    Annex::of(state, name, number).not_exercised
 }
 
 /// The sorted names of all plugins that have revisions, including removed plugins.
@@ -100,7 +94,7 @@ pub fn history(state: &State, name: &str) -> Vec<Result<Revision, Damaged>> {
     state
         .kv_scan(&format!("{PREFIX}{name}/rev/"), None)
         .filter(|(key, _)| number(name, key).is_none_or(|number| number >= first))
-        .map(|(key, value)| read(name, key, value))
+        .map(|(key, value)| read(state, name, key, value))
         .collect()
 }
 
@@ -108,14 +102,14 @@ pub fn history(state: &State, name: &str) -> Vec<Result<Revision, Damaged>> {
 /// desired settings are unknown.
 pub fn latest(state: &State, name: &str) -> Option<Result<Revision, Damaged>> {
     let key = revision_key(name, numbers(state, name).next()?);
-    Some(read(name, &key, state.kv_get(&key)?))
+    Some(read(state, name, &key, state.kv_get(&key)?))
 }
 
 /// Whether a plugin has been granted writes to a database. A revocation undoes no commit.
 pub(crate) fn was_granted_writes(state: &State, name: &str) -> bool {
     let execute = Grant::SQL_EXECUTE.to_string();
     let mut revisions = history(state, name).into_iter().flatten();
-    revisions.any(|revision| revision.record.grants.contains(&execute))
+    revisions.any(|revision| revision.record.spec.grants.contains(&execute))
 }
 
 /// The numbers of a plugin's revisions, readable or not, newest first.
@@ -133,7 +127,7 @@ pub fn latest_number(state: &State, name: &str) -> u64 {
 pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revision, Damaged>> {
     let key = revision_key(name, number);
     let value = state.kv_get(&key)?;
-    (number >= first_number(state, name)).then(|| read(name, &key, value))
+    (number >= first_number(state, name)).then(|| read(state, name, &key, value))
 }
 
 /// Whether an operator has removed the plugin after revision `number`.
@@ -164,7 +158,6 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
         .filter(|revision| revision.record.action == Action::Rollback && revision.number <= number)
         .map(|revision| revision.record.of.unwrap_or(0).saturating_add(1)..revision.number)
         .collect();
-    let limits = run_limits(state, name, number);
     let mut targets = all
         .iter()
         .rev()
@@ -176,7 +169,6 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
                 .record
                 .back_to(revision)
                 .same_setting(&current.record.promoted())
-                || run_limits(state, name, revision.number) != limits
         });
     let nearest = targets.clone().next();
     let approved =
@@ -184,7 +176,12 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
     approved.or(nearest).cloned()
 }
 
-pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Damaged> {
+pub(super) fn read(
+    state: &State,
+    name: &str,
+    key: &str,
+    value: &[u8],
+) -> Result<Revision, Damaged> {
     let number = number(name, key);
     let damaged = |damage| Damaged {
         key: key.to_owned(),
@@ -194,13 +191,16 @@ pub(super) fn read(name: &str, key: &str, value: &[u8]) -> Result<Revision, Dama
     let Some(number) = number else {
         return Err(damaged(Damage::Key));
     };
-    match Record::decode(value) {
-        Ok(mut record) => {
-            super::upgrade::grant_scrub_reads(name, value, &mut record);
-            Ok(Revision { number, record })
-        }
-        Err(damage) => Err(damaged(damage)),
+    let record = Record::decode(value).map_err(damaged)?;
+    let mut revision = Revision { number, record };
+    let annex = Annex::parse(value);
+    revision.record.spec.run_limits = annex
+        .run_limits
+        .unwrap_or_else(|| upgrade::run_limits::inherited(state, name, &revision));
+    if annex.settings.is_none() {
+        upgrade::grant_scrub_reads(name, &mut revision.record);
     }
+    Ok(revision)
 }
 
 /// The revision number in a key; `None` unless the key is in canonical form.

@@ -1,12 +1,8 @@
-//! The contents of a revision, and their stored format.
+//! The contents of a revision.
 
-use aedile_engine::Grant;
 use serde::{Deserialize, Serialize};
 
-use super::local::Source;
-use super::{MAX_RECORD_BYTES, VERSION};
-use crate::model::not_exercised::NotExercised;
-use crate::model::run_limits::RunLimits;
+use crate::model::spec::JobSpec;
 
 /// The action that created a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -167,82 +163,6 @@ impl From<ModuleRef> for RawModule {
     }
 }
 
-/// A revision's schedule. Unset values default to those in the manifest.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default, deny_unknown_fields)]
-pub struct Schedule {
-    /// From one tick's start to the next, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub interval_ms: Option<u64>,
-    /// Maximum random delay added to the interval, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub jitter_ms: Option<u64>,
-    /// A cron expression to use instead of an interval. It follows the database clock, in
-    /// UTC unless it names a time zone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub cron: Option<String>,
-    /// Tick only when an operator requests it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub on_demand: bool,
-}
-
-/// The limits that differ from the defaults.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(default, deny_unknown_fields)]
-pub struct LimitChanges {
-    /// Bytes of linear memory.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub memory: Option<u64>,
-    /// CPU time per tick, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub cpu_ms: Option<u64>,
-    /// Wall-clock time per tick, in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub wall_ms: Option<u64>,
-    /// Bytes that one host call may carry in each direction.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub host_call_bytes: Option<u64>,
-    /// Bytes of log output per tick.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub log_bytes: Option<u64>,
-    /// Commands per tick.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub commands: Option<u64>,
-    /// Object store requests per tick.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub storage_operations: Option<u64>,
-    /// Bytes that the plugin's keys may occupy in the replicated state.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub kv_bytes: Option<u64>,
-}
-
-impl LimitChanges {
-    /// The names of the limits in flags and settings files.
-    pub const NAMES: [&'static str; 8] = [
-        "memory",
-        "cpu",
-        "wall",
-        "host-call-bytes",
-        "log-bytes",
-        "commands",
-        "storage-operations",
-        "kv-bytes",
-    ];
-}
-
 /// The contents of a revision: a plugin's complete settings, and who changed them and why.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -269,26 +189,10 @@ pub struct Record {
     pub module: ModuleRef,
     /// The version in the module's manifest. Empty for a built-in module.
     pub version: String,
-    /// Whether the plugin runs.
-    pub enabled: bool,
-    /// Whether all of the plugin's commands are rejected once the leader's term has ended.
-    pub fenced: bool,
-    /// The plugin's grants.
-    pub grants: Vec<String>,
-    /// Key prefixes that the plugin may write below, in addition to its own.
-    pub kv_prefixes: Vec<String>,
-    /// When the plugin ticks.
+    /// The job's settings.
+    #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schema(inline))]
-    pub schedule: Schedule,
-    /// The plugin's configuration.
-    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
-    pub config: serde_json::Map<String, serde_json::Value>,
-    /// Resource limits that differ from the defaults.
-    #[cfg_attr(feature = "openapi", schema(inline))]
-    pub limits: LimitChanges,
-    /// The named lease whose holder runs the plugin. Unset for the shared lease.
-    #[cfg_attr(feature = "openapi", schema(required))]
-    pub lease: Option<String>,
+    pub spec: JobSpec,
     /// Number of runs that the revision makes as a canary; 0 if it is not a canary.
     pub canary: u32,
     /// Whether the plugin is removed.
@@ -306,14 +210,7 @@ impl Record {
             of: None,
             module,
             version,
-            enabled: true,
-            fenced: false,
-            grants: super::DEFAULT_GRANTS.map(str::to_owned).to_vec(),
-            kv_prefixes: Vec::new(),
-            schedule: Schedule::default(),
-            config: serde_json::Map::new(),
-            limits: LimitChanges::default(),
-            lease: None,
+            spec: JobSpec::default(),
             canary: 0,
             removed: false,
         }
@@ -332,22 +229,18 @@ impl Record {
     /// `enabled` flag and does not restore grants or prefixes that have since been revoked.
     #[must_use]
     pub fn back_to(&self, earlier: &super::Revision) -> Self {
-        let still = |then: &[String], now: &[String]| {
-            then.iter()
-                .filter(|&text| now.contains(text))
-                .cloned()
-                .collect()
-        };
-        let then = &earlier.record;
+        let mut spec = earlier.record.spec.clone();
+        spec.enabled = self.spec.enabled;
+        spec.grants.retain(|grant| self.spec.grants.contains(grant));
+        spec.kv_prefixes
+            .retain(|prefix| self.spec.kv_prefixes.contains(prefix));
         Self {
             action: Action::Rollback,
             of: Some(earlier.number),
-            enabled: self.enabled,
-            grants: still(&then.grants, &self.grants),
-            kv_prefixes: still(&then.kv_prefixes, &self.kv_prefixes),
+            spec,
             canary: 0,
             removed: false,
-            ..then.clone()
+            ..earlier.record.clone()
         }
     }
 
@@ -364,90 +257,27 @@ impl Record {
     /// Whether both records have the same settings, ignoring action, author, reason, time
     /// and module source.
     pub fn same_setting(&self, other: &Self) -> bool {
-        let setting = |record: &Self| {
-            let mut plain = record.clone().by(Action::Set, "", "");
-            plain.at_ms = 0;
-            plain.of = None;
-            plain.grants.sort();
-            plain.grants.dedup();
-            plain.kv_prefixes.sort();
-            plain.kv_prefixes.dedup();
-            if let ModuleRef::Stored(stored) = &mut plain.module {
-                stored.source = None;
-            }
-            plain
-        };
-        setting(self) == setting(other)
+        self.normalized() == other.normalized()
     }
 
-    /// Serializes the record. Fails with its size if it is too large.
-    pub(super) fn encode(&self, annex: Annex<'_>) -> Result<Vec<u8>, usize> {
-        let names = |grants: &[Grant]| grants.iter().map(ToString::to_string).collect();
-        let bytes = serde_json::to_vec(&StoredRecord {
-            v: VERSION,
-            release: env!("CARGO_PKG_VERSION"),
-            settings: annex.settings,
-            requests: annex.requests.map(names),
-            not_exercised: annex.not_exercised,
-            run_limits: annex.run_limits,
-            idempotent_module: annex.idempotent_module,
-            group: annex.group,
-            record: self,
-        })
-        .unwrap_or_default();
-        if bytes.is_empty() || bytes.len() > MAX_RECORD_BYTES {
-            return Err(bytes.len());
-        }
-        Ok(bytes)
+    /// Like [`Self::same_setting`], but the run limits may differ. They do not change what a tick does.
+    pub(crate) fn same_ticks(&self, other: &Self) -> bool {
+        let mut own = self.normalized();
+        own.spec.run_limits = other.spec.run_limits;
+        own == other.normalized()
     }
 
-    /// Parses a stored record, checking the format version first.
-    pub(super) fn decode(value: &[u8]) -> Result<Self, super::Damage> {
-        #[derive(Deserialize)]
-        struct Versioned {
-            v: u64,
+    fn normalized(&self) -> Self {
+        let mut record = self.clone().by(Action::Set, "", "");
+        record.at_ms = 0;
+        record.of = None;
+        for permissions in [&mut record.spec.grants, &mut record.spec.kv_prefixes] {
+            permissions.sort();
+            permissions.dedup();
         }
-        let wrong = |error: serde_json::Error| super::Damage::Unreadable(error.to_string());
-        let Versioned { v } = serde_json::from_slice(value).map_err(wrong)?;
-        if v != VERSION {
-            return Err(super::Damage::Version(v));
+        if let ModuleRef::Stored(stored) = &mut record.module {
+            stored.source = None;
         }
-        serde_json::from_slice(value).map_err(wrong)
+        record
     }
-}
-
-/// What is stored beside a record.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Annex<'a> {
-    pub(super) settings: Source,
-    pub(super) requests: Option<&'a [Grant]>,
-    pub(super) not_exercised: &'a [NotExercised],
-    pub(super) run_limits: RunLimits,
-    pub(super) idempotent_module: bool,
-    pub(super) group: Option<&'a str>,
-}
-
-/// A record with its format version. A field may be added to version 1 only if nodes can
-/// safely ignore it; any other change needs a new version.
-#[derive(Serialize)]
-struct StoredRecord<'a> {
-    v: u64,
-    /// The release that has written it. Those before 0.2.0 leave this out.
-    release: &'static str,
-    settings: Source,
-    /// The grants that the module requests.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    requests: Option<Vec<String>>,
-    /// What a promoted canary could not exercise.
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    not_exercised: &'a [NotExercised],
-    /// Stored even if empty, because a revision without the field inherits them.
-    run_limits: RunLimits,
-    /// Whether the module's manifest says `idempotent`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    idempotent_module: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group: Option<&'a str>,
-    #[serde(flatten)]
-    record: &'a Record,
 }

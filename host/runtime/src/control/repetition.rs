@@ -3,13 +3,12 @@
 //! A node knows a module's manifest. For everyone else, each revision stores what that declares.
 
 use aedile_state::State;
-use serde::Deserialize;
 
 use super::read::numbers;
 use super::stand_in::has_effects;
+use super::stored::Annex;
 use super::versions::Versions;
-use super::{Record, revision, revision_key, run_limits, upgrade};
-use crate::model::run_limits::RunLimits;
+use super::{Record, revision, upgrade};
 
 /// What a job's manifest, grants and settings say about repeating its work.
 #[derive(Clone, Copy, Debug)]
@@ -34,19 +33,18 @@ impl Repetition {
     }
 
     /// That of a version, as far as the log shows.
-    pub fn of(state: &State, name: &str, record: &Record, limits: RunLimits) -> Self {
+    pub fn of(state: &State, name: &str, record: &Record) -> Self {
         Self {
             has_effects: has_effects(record),
             is_declared: is_stored(state, name, record) || upgrade::is_idempotent(name, record),
-            is_set: limits.idempotent,
+            is_set: record.spec.run_limits.idempotent,
         }
     }
 
     /// That of the live version; `None` if the job has no revision.
     pub fn of_live(state: &State, name: &str) -> Option<Self> {
         let live = Versions::of(state, name, None).live?;
-        let limits = run_limits(state, name, live.number);
-        Some(Self::of(state, name, &live.record, limits))
+        Some(Self::of(state, name, &live.record))
     }
 }
 
@@ -57,16 +55,10 @@ pub(crate) fn is_idempotent(state: &State, name: &str) -> bool {
 
 /// Whether the latest revision with the module of `record` says that its manifest has `idempotent`.
 pub(super) fn is_stored(state: &State, name: &str, record: &Record) -> bool {
-    #[derive(Deserialize)]
-    struct Stored {
-        idempotent_module: bool,
-    }
     let has_module = |number: &u64| {
         let found = revision(state, name, *number).and_then(Result::ok);
         found.is_some_and(|found| found.record.module.digest() == record.module.digest())
     };
     let number = numbers(state, name).find(has_module);
-    let value = number.and_then(|number| state.kv_get(&revision_key(name, number)));
-    let stored = value.and_then(|value| serde_json::from_slice::<Stored>(value).ok());
-    stored.is_some_and(|stored| stored.idempotent_module)
+    number.is_some_and(|number| Annex::of(state, name, number).idempotent_module)
 }

@@ -24,9 +24,9 @@ pub(crate) fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> b
     let start = control::first_number(state, name).max(running.unwrap_or(0) + 1);
     let is_running = |record: &Record| {
         let own = running.and_then(|number| control::revision(state, name, number)?.ok());
-        own.is_some_and(|own| own.record.same_setting(record))
+        own.is_some_and(|own| own.record.same_ticks(record))
     };
-    let disables = |record: &Record| !record.enabled && !record.removed;
+    let disables = |record: &Record| !record.spec.enabled && !record.removed;
     if running.is_none() {
         return matches!(control::latest(state, name), Some(Ok(revision)) if disables(&revision.record));
     }
@@ -77,10 +77,10 @@ pub(crate) fn rollback_target(
         return Some(back_to(&live));
     }
     let mut target = find_target(state, name, bad, builtin, unrunnable)?;
-    target.enabled = true;
+    target.spec.enabled = true;
     // During a canary, the target's schedule is still in force.
-    let is_on_demand = bad.record.schedule.on_demand && bad.record.canary == 0;
-    if is_on_demand && !target.schedule.on_demand {
+    let is_on_demand = bad.record.spec.schedule.on_demand && bad.record.canary == 0;
+    if is_on_demand && !target.spec.schedule.on_demand {
         return None;
     }
     Some(target)
@@ -88,13 +88,14 @@ pub(crate) fn rollback_target(
 
 /// The rollback from `bad` to the built-in module as a revision with the `builtin` settings, if a
 /// plain removal would change the schedule of a plugin with effects.
-pub(crate) fn builtin_with_schedule(bad: &Record, builtin: Record) -> Option<Record> {
+pub(crate) fn builtin_with_schedule(bad: &Record, mut builtin: Record) -> Option<Record> {
     let keeps_schedule = bad.canary == 0 && (has_effects(bad) || has_effects(&builtin));
-    (keeps_schedule && bad.schedule != builtin.schedule).then(|| Record {
-        schedule: bad.schedule.clone(),
-        enabled: true,
-        ..builtin
-    })
+    if !keeps_schedule || bad.spec.schedule == builtin.spec.schedule {
+        return None;
+    }
+    builtin.spec.schedule.clone_from(&bad.spec.schedule);
+    builtin.spec.enabled = true;
+    Some(builtin)
 }
 
 /// Says how to make the rollback to `target` by hand, if it must not be automatic. `builtin` has the
@@ -152,19 +153,13 @@ pub(crate) fn is_on_probation(state: &State, name: &str, number: u64) -> bool {
 }
 
 /// The run limits after an automatic rollback from `bad` to `target`. None that fits is taken away.
-pub(crate) fn limits_after_rollback(
-    state: &State,
-    name: &str,
-    bad: &Revision,
-    target: &Record,
-) -> RunLimits {
-    let current = control::run_limits(state, name, bad.number);
-    let earlier = control::run_limits(state, name, target.of.unwrap_or(0));
+pub(crate) fn limits_after_rollback(bad: &Revision, target: &Record) -> RunLimits {
+    let (current, earlier) = (bad.record.spec.run_limits, target.spec.run_limits);
     if bad.record.canary > 0 || target.removed {
         return earlier;
     }
     let idempotent = current.idempotent && earlier.idempotent;
-    if bad.record.schedule == target.schedule {
+    if bad.record.spec.schedule == target.spec.schedule {
         return RunLimits {
             idempotent,
             ..current
@@ -175,18 +170,16 @@ pub(crate) fn limits_after_rollback(
         deadline_ms: current.deadline_ms.or(earlier.deadline_ms),
         idempotent,
     };
-    both.applicable_to(&target.schedule.settings())
+    both.applicable_to(&target.spec.schedule)
 }
 
 /// Whether `after` is a `set` that changed nothing but the schedule.
 fn only_reschedules(before: &Record, after: &Record) -> bool {
-    let rescheduled = Record {
-        schedule: after.schedule.clone(),
-        ..before.clone()
-    };
+    let mut rescheduled = before.clone();
+    rescheduled.spec.schedule.clone_from(&after.spec.schedule);
     after.action == Action::Set
-        && before.schedule != after.schedule
-        && rescheduled.same_setting(after)
+        && before.spec.schedule != after.spec.schedule
+        && rescheduled.same_ticks(after)
 }
 
 fn find_target(
@@ -217,13 +210,17 @@ fn find_target(
             && !is_canary
             && only_reschedules(&revision.record, &later)
         {
-            chosen_schedule.get_or_insert(later.schedule);
+            chosen_schedule.get_or_insert(later.spec.schedule);
         }
         if let Some(schedule) = &chosen_schedule {
-            revision.record.schedule.clone_from(schedule);
+            revision.record.spec.schedule.clone_from(schedule);
         }
         if !is_canary && (has_effects(&bad.record) || has_effects(&revision.record)) {
-            revision.record.schedule.clone_from(&bad.record.schedule);
+            revision
+                .record
+                .spec
+                .schedule
+                .clone_from(&bad.record.spec.schedule);
         }
         let record = &revision.record;
         let automatic = is_automatic_rollback(record);
@@ -244,17 +241,17 @@ fn find_target(
         if number > ceiling {
             continue;
         }
-        if record.same_setting(&bad.record) && has_passed_probation(state, name, number) {
+        if record.same_ticks(&bad.record) && has_passed_probation(state, name, number) {
             // These settings have worked, for example before the plugin was disabled for a while.
             return untried.into_iter().next();
         }
         // The version that is live during a canary may have been written while disabled.
-        let eligible = (record.enabled || is_canary)
+        let eligible = (record.spec.enabled || is_canary)
             && record.canary == 0
             && knows_state(&record.module)
             && !rights.exceeded_by(record)
             && !unrunnable.contains(&number)
-            && !failed.iter().any(|failed| record.same_setting(failed));
+            && !failed.iter().any(|failed| record.same_ticks(failed));
         if eligible {
             untried.push(back_to(&revision));
             if manual || is_healthy(state, name, number) {
@@ -277,7 +274,7 @@ fn find_target(
     }
     let may_run = complete && rights.allow(builtin?) && knows_state(&ModuleRef::Embedded);
     // The built-in module would run on the schedule of each node's own settings.
-    let has_limits = !is_canary && control::run_limits(state, name, bad.number).can_end_run();
+    let has_limits = !is_canary && bad.record.spec.run_limits.can_end_run();
     if !may_run || chosen_schedule.is_some() || has_limits {
         return None;
     }
@@ -309,8 +306,8 @@ enum Right {
 
 impl Rights {
     fn of(record: &Record) -> impl Iterator<Item = Right> {
-        let grants = record.grants.iter().cloned().map(Right::Grant);
-        grants.chain(record.kv_prefixes.iter().cloned().map(Right::Prefix))
+        let grants = record.spec.grants.iter().cloned().map(Right::Grant);
+        grants.chain(record.spec.kv_prefixes.iter().cloned().map(Right::Prefix))
     }
 
     /// Visits the next older revision.

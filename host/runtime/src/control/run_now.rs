@@ -96,7 +96,7 @@ pub async fn submit_run(
     if let Some(Err(reason)) = input.map(check_input) {
         return Err(ControlError::Change(super::ChangeError::Refused(reason)));
     }
-    if !current.wanted(name)?.enabled {
+    if !current.wanted(name)?.spec.enabled {
         return Err(ControlError::Change(super::ChangeError::Refused(format!(
             "`{name}` is disabled; enable it first with `aedile plugin enable {name}`"
         ))));

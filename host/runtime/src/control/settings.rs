@@ -1,12 +1,10 @@
-//! Validates a record and converts it to plugin settings.
+//! Validates a job's settings.
 
-use std::time::Duration;
+use aedile_engine::{Declarations, Grant};
 
-use aedile_engine::{Declarations, Grant, Limits};
-
-use super::{LimitChanges, Record, SHARED_LEASE, Schedule, is_name};
+use super::{Record, SHARED_LEASE, is_name};
 use crate::model::schedule::check_interval;
-use crate::model::settings::{PluginSettings, ScheduleSettings};
+use crate::model::spec::JobSpec;
 
 /// A setting in a record that is invalid or unsupported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,131 +24,40 @@ fn invalid(field: &'static str, reason: impl ToString) -> RecordError {
 }
 
 impl Record {
-    /// Converts the record to plugin settings.
+    /// The settings that a node runs the revision with. A removal is disabled.
     ///
     /// # Errors
     /// Returns the first setting that is out of range or needs a later version of Aedile.
-    pub fn settings(&self) -> Result<PluginSettings, RecordError> {
-        for text in &self.grants {
-            text.parse::<Grant>()
-                .map_err(|error| invalid("grants", error))?;
-        }
-        for prefix in &self.kv_prefixes {
-            check_prefix(prefix).map_err(|reason| invalid("kv_prefixes", reason))?;
-        }
-        if let Some(lease) = &self.lease {
-            check_lease(lease).map_err(|reason| invalid("lease", reason))?;
-        }
-        let schedule = &self.schedule;
-        let ways = [
-            schedule.interval_ms.is_some(),
-            schedule.cron.is_some(),
-            schedule.on_demand,
-        ];
-        if ways.into_iter().filter(|way| *way).count() > 1 {
-            return Err(invalid(
-                "schedule",
-                "set only one of an interval, a cron expression and on demand",
-            ));
-        }
-        let schedule = schedule.settings();
-        for time in [schedule.interval, schedule.jitter] {
-            check_interval(time.unwrap_or_default())
-                .map_err(|reason| invalid("schedule", reason))?;
-        }
-        Ok(PluginSettings {
-            enabled: self.enabled && !self.removed,
-            fenced: self.fenced,
-            lease: self.lease.clone(),
-            grants: self.grants.clone(),
-            kv_prefixes: self.kv_prefixes.clone(),
-            schedule,
-            config: self.config.clone().into(),
-            limits: self.limits.over(Limits::default())?,
+    pub fn checked_spec(&self) -> Result<JobSpec, RecordError> {
+        check_spec(&self.spec)?;
+        Ok(JobSpec {
+            enabled: self.spec.enabled && !self.removed,
+            ..self.spec.clone()
         })
     }
 }
 
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-impl Schedule {
-    /// Converts the schedule to settings, without validating it.
-    pub fn settings(&self) -> ScheduleSettings {
-        ScheduleSettings {
-            interval: self.interval_ms.map(Duration::from_millis),
-            jitter: self.jitter_ms.map(Duration::from_millis),
-            cron: self.cron.clone(),
-            on_demand: self.on_demand,
-        }
+fn check_spec(spec: &JobSpec) -> Result<(), RecordError> {
+    for text in &spec.grants {
+        text.parse::<Grant>()
+            .map_err(|error| invalid("grants", error))?;
     }
-
-    /// Converts a node's local schedule settings.
-    pub fn of(set: &ScheduleSettings) -> Self {
-        Self {
-            interval_ms: set.interval.map(millis),
-            jitter_ms: set.jitter.map(millis),
-            cron: set.cron.clone(),
-            on_demand: set.on_demand,
-        }
+    for prefix in &spec.kv_prefixes {
+        check_prefix(prefix).map_err(|reason| invalid("kv_prefixes", reason))?;
     }
-}
-
-impl LimitChanges {
-    /// The limits in `set` that differ from the defaults.
-    pub fn of(set: &Limits) -> Self {
-        let default = Limits::default();
-        let size = |set: usize, default: usize| (set != default).then_some(set as u64);
-        let count = |set: u64, default: u64| (set != default).then_some(set);
-        let time = |set: Duration, default: Duration| (set != default).then(|| millis(set));
-        Self {
-            memory: size(set.memory, default.memory),
-            cpu_ms: time(set.cpu, default.cpu),
-            wall_ms: time(set.wall, default.wall),
-            host_call_bytes: size(set.host_call_bytes, default.host_call_bytes),
-            log_bytes: size(set.log_bytes, default.log_bytes),
-            commands: count(set.commands, default.commands),
-            storage_operations: count(set.storage_operations, default.storage_operations),
-            kv_bytes: count(set.kv_bytes, default.kv_bytes),
-        }
+    if let Some(lease) = &spec.lease {
+        check_lease(lease).map_err(|reason| invalid("lease", reason))?;
     }
-
-    /// Applies these overrides to `limits`.
-    ///
-    /// # Errors
-    /// Returns the first limit that is out of range.
-    pub fn over(&self, mut limits: Limits) -> Result<Limits, RecordError> {
-        let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
-        if let Some(bytes) = self.memory {
-            limits.memory = size(bytes);
-        }
-        if let Some(time) = self.cpu_ms {
-            limits.cpu = Duration::from_millis(time);
-        }
-        if let Some(time) = self.wall_ms {
-            limits.wall = Duration::from_millis(time);
-        }
-        if let Some(bytes) = self.host_call_bytes {
-            limits.host_call_bytes = size(bytes);
-        }
-        if let Some(bytes) = self.log_bytes {
-            limits.log_bytes = size(bytes);
-        }
-        if let Some(count) = self.commands {
-            limits.commands = count;
-        }
-        if let Some(count) = self.storage_operations {
-            limits.storage_operations = count;
-        }
-        if let Some(bytes) = self.kv_bytes {
-            limits.kv_bytes = bytes;
-        }
-        limits
-            .validate()
-            .map_err(|error| invalid("limits", error))?;
-        Ok(limits)
+    let schedule = &spec.schedule;
+    schedule
+        .check_kind()
+        .map_err(|reason| invalid("schedule", reason))?;
+    for time in [schedule.interval(), schedule.jitter()] {
+        check_interval(time.unwrap_or_default()).map_err(|reason| invalid("schedule", reason))?;
     }
+    spec.limits
+        .check()
+        .map_err(|error| invalid("limits", error))
 }
 
 /// The grants in `wanted` that `record` does not give. A module runs only if there are
@@ -160,6 +67,7 @@ pub fn missing_grants(wanted: &[Grant], record: &Record) -> Vec<Grant> {
         .iter()
         .filter(|wanted| {
             !record
+                .spec
                 .grants
                 .iter()
                 .any(|text| text.parse() == Ok(**wanted))

@@ -5,7 +5,7 @@ use aedile_engine::Grant;
 use serde_json::{Map, Value};
 
 use super::Record;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 
 /// Ends the report of a load failure if the node therefore runs no version.
 pub const NO_STAND_IN: &str = "; no earlier version runs meanwhile, because the plugin can delete or \
@@ -14,23 +14,15 @@ pub const NO_STAND_IN: &str = "; no earlier version runs meanwhile, because the 
 /// What a version does, as far as its settings show.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Behaviour<'a> {
-    config: Option<&'a Map<String, Value>>,
+    config: &'a Map<String, Value>,
     granted: &'a [String],
     requested: &'a [Grant],
 }
 
 impl<'a> Behaviour<'a> {
-    pub(crate) fn of_record(record: &'a Record) -> Self {
+    pub(crate) fn of(settings: &'a JobSpec) -> Self {
         Self {
-            config: Some(&record.config),
-            granted: &record.grants,
-            requested: &[],
-        }
-    }
-
-    pub(crate) fn of_settings(settings: &'a PluginSettings) -> Self {
-        Self {
-            config: settings.config.as_object(),
+            config: &settings.config,
             granted: &settings.grants,
             requested: &[],
         }
@@ -56,10 +48,10 @@ impl<'a> Behaviour<'a> {
 
 /// Whether a version can delete or send.
 pub fn has_effects(record: &Record) -> bool {
-    Behaviour::of_record(record).has_effects()
+    Behaviour::of(&record.spec).has_effects()
 }
 
 /// Whether the two have different configurations, and either has effects.
 pub fn reconfigures_effects(one: &Record, other: &Record) -> bool {
-    !Behaviour::of_record(one).may_stand_in_for(Behaviour::of_record(other))
+    !Behaviour::of(&one.spec).may_stand_in_for(Behaviour::of(&other.spec))
 }

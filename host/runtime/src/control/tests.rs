@@ -29,7 +29,7 @@ fn put(state: &mut State, key: &str, value: &[u8]) {
 
 fn append(state: &mut State, name: &str, record: &Record) -> u64 {
     let number = history(state, name).len() as u64 + 1;
-    let value = record.encode(record::Annex::default()).expect("small");
+    let value = record.encode(stored::Annex::default()).expect("small");
     put(state, &revision_key(name, number), &value);
     number
 }
@@ -43,13 +43,16 @@ fn a_record_is_read_back_as_it_was_written() {
     let mut record = deployed('a').by(Action::Import, "ann@rack-4", "a reason");
     record.at_ms = 1_800_000_000_000;
     record.of = Some(3);
-    record.fenced = true;
-    record.kv_prefixes = vec!["tmp/".to_owned()];
-    record.schedule.cron = Some("0 4 * * *".to_owned());
-    record.config.insert("keep".to_owned(), json!([1, "two"]));
-    record.limits.memory = Some(1 << 20);
+    record.spec.fenced = true;
+    record.spec.kv_prefixes = vec!["tmp/".to_owned()];
+    record.spec.schedule.cron = Some("0 4 * * *".to_owned());
+    record
+        .spec
+        .config
+        .insert("keep".to_owned(), json!([1, "two"]));
+    record.spec.limits.memory = Some(1 << 20);
     record.canary = 5;
-    let value = record.encode(record::Annex::default()).expect("small");
+    let value = record.encode(stored::Annex::default()).expect("small");
     assert_eq!(Record::decode(&value), Ok(record));
     let plain: serde_json::Value = serde_json::from_slice(&value).expect("JSON");
     assert_eq!(plain["v"], 1);
@@ -58,7 +61,7 @@ fn a_record_is_read_back_as_it_was_written() {
     assert_eq!(plain["schedule"], json!({"cron": "0 4 * * *"}));
     assert_eq!(plain["limits"], json!({"memory": 1 << 20}));
     let embedded = Record::new(Action::Reset, ModuleRef::Embedded, String::new());
-    let value = embedded.encode(record::Annex::default()).expect("small");
+    let value = embedded.encode(stored::Annex::default()).expect("small");
     assert_eq!(Record::decode(&value), Ok(embedded));
     let plain: serde_json::Value = serde_json::from_slice(&value).expect("JSON");
     assert_eq!(plain["module"], json!({"embedded": true}));
@@ -68,7 +71,7 @@ fn a_record_is_read_back_as_it_was_written() {
 fn newer_formats_are_distinguished_from_damaged_values() {
     let good = String::from_utf8(
         deployed('a')
-            .encode(record::Annex::default())
+            .encode(stored::Annex::default())
             .expect("small"),
     )
     .expect("text");
@@ -130,7 +133,7 @@ fn only_canonical_keys_are_revisions() {
     assert_eq!(append(&mut state, "kv-ttl", &deployed('b')), 2);
     assert_eq!(append(&mut state, "kv", &deployed('c')), 1);
     let value = deployed('d')
-        .encode(record::Annex::default())
+        .encode(stored::Annex::default())
         .expect("small");
     for key in [
         "aedile/plugin/kv-ttl/rev/3",
@@ -185,22 +188,22 @@ fn same_setting_ignores_only_audit_fields() {
     let mut other = one.clone().by(Action::Set, "bob", "because");
     other.at_ms = 9;
     other.of = Some(4);
-    other.grants.reverse();
+    other.spec.grants.reverse();
     assert!(one.same_setting(&other));
     type Change = fn(&mut Record);
     let changes: [Change; 13] = [
         |record| record.module = stored('b'),
         |record| record.version = "2.0.0".to_owned(),
-        |record| record.enabled = false,
-        |record| record.fenced = true,
-        |record| record.grants.push("storage.head".to_owned()),
-        |record| record.kv_prefixes.push("tmp/".to_owned()),
-        |record| record.schedule.on_demand = true,
+        |record| record.spec.enabled = false,
+        |record| record.spec.fenced = true,
+        |record| record.spec.grants.push("storage.head".to_owned()),
+        |record| record.spec.kv_prefixes.push("tmp/".to_owned()),
+        |record| record.spec.schedule.on_demand = true,
         |record| {
-            record.config.insert("a".to_owned(), json!(1));
+            record.spec.config.insert("a".to_owned(), json!(1));
         },
-        |record| record.limits.commands = Some(1),
-        |record| record.lease = Some("x".to_owned()),
+        |record| record.spec.limits.commands = Some(1),
+        |record| record.spec.lease = Some("x".to_owned()),
         |record| record.canary = 1,
         |record| record.removed = true,
         |record| record.module = ModuleRef::Embedded,
@@ -215,61 +218,64 @@ fn same_setting_ignores_only_audit_fields() {
 #[test]
 fn a_record_becomes_what_the_plugin_runs_with() {
     let mut record = deployed('a');
-    record.fenced = true;
-    record.grants.push("commands.put-kv".to_owned());
-    record.kv_prefixes.push("tmp/".to_owned());
-    record.schedule.interval_ms = Some(30_000);
-    record.schedule.jitter_ms = Some(500);
-    record.config.insert("keep".to_owned(), json!(7));
-    record.limits.memory = Some(32 << 20);
-    record.limits.cpu_ms = Some(1_000);
-    let settings = record.settings().expect("in range");
+    record.spec.fenced = true;
+    record.spec.grants.push("commands.put-kv".to_owned());
+    record.spec.kv_prefixes.push("tmp/".to_owned());
+    record.spec.schedule.interval_ms = Some(30_000);
+    record.spec.schedule.jitter_ms = Some(500);
+    record.spec.config.insert("keep".to_owned(), json!(7));
+    record.spec.limits.memory = Some(32 << 20);
+    record.spec.limits.cpu_ms = Some(1_000);
+    let settings = record.checked_spec().expect("in range");
     assert!(settings.enabled && settings.fenced);
     assert_eq!(settings.grants, ["state", "metrics", "commands.put-kv"]);
     assert_eq!(settings.kv_prefixes, ["tmp/"]);
-    assert_eq!(settings.schedule.interval, Some(Duration::from_secs(30)));
-    assert_eq!(settings.schedule.jitter, Some(Duration::from_millis(500)));
-    assert_eq!(settings.config, json!({"keep": 7}));
-    assert_eq!(settings.limits.memory, 32 << 20);
-    assert_eq!(settings.limits.cpu, Duration::from_secs(1));
+    assert_eq!(settings.schedule.interval(), Some(Duration::from_secs(30)));
+    assert_eq!(settings.schedule.jitter(), Some(Duration::from_millis(500)));
+    assert_eq!(json!(settings.config), json!({"keep": 7}));
+    assert_eq!(settings.limits.applied().memory, 32 << 20);
+    assert_eq!(settings.limits.applied().cpu, Duration::from_secs(1));
     record.removed = true;
-    assert!(!record.settings().expect("in range").enabled);
+    assert!(!record.checked_spec().expect("in range").enabled);
 
     type Change = fn(&mut Record);
     let mistakes: [(Change, &str); 7] = [
         (
-            |record| record.grants.push("network".to_owned()),
+            |record| record.spec.grants.push("network".to_owned()),
             "`grants`: `network` is not a grant",
         ),
         (
-            |record| record.kv_prefixes.push("aedile/plugin/".to_owned()),
+            |record| record.spec.kv_prefixes.push("aedile/plugin/".to_owned()),
             "control range",
         ),
-        (|record| record.lease = Some("Other".to_owned()), "`lease`"),
         (
-            |record| record.limits.memory = Some(1),
+            |record| record.spec.lease = Some("Other".to_owned()),
+            "`lease`",
+        ),
+        (
+            |record| record.spec.limits.memory = Some(1),
             "`limits`: memory is 1 bytes",
         ),
         (
-            |record| record.limits.wall_ms = Some(u64::MAX),
+            |record| record.spec.limits.wall_ms = Some(u64::MAX),
             "`limits`: wall",
         ),
         (
             |record| {
-                record.schedule.interval_ms = Some(1);
-                record.schedule.on_demand = true;
+                record.spec.schedule.interval_ms = Some(1);
+                record.spec.schedule.on_demand = true;
             },
             "only one of",
         ),
         (
-            |record| record.schedule.jitter_ms = Some(u64::MAX),
+            |record| record.spec.schedule.jitter_ms = Some(u64::MAX),
             "longer than 365 days",
         ),
     ];
     for (change, expected) in mistakes {
         let mut record = deployed('a');
         change(&mut record);
-        let error = record.settings().expect_err(expected).to_string();
+        let error = record.checked_spec().expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -288,13 +294,13 @@ fn new_grants_need_explicit_approval() {
     );
     // There are no wildcards: every grant must be named.
     for text in ["*", "commands.*", "commands", "all", ""] {
-        record.grants.push(text.to_owned());
+        record.spec.grants.push(text.to_owned());
         assert_eq!(missing_grants(&wanted, &record), missing);
-        assert!(record.settings().is_err(), "`{text}` is no grant");
-        record.grants.pop();
+        assert!(record.checked_spec().is_err(), "`{text}` is no grant");
+        record.spec.grants.pop();
     }
-    record.grants.push("commands.put-kv".to_owned());
-    record.grants.push("commands.trim-stream".to_owned());
+    record.spec.grants.push("commands.put-kv".to_owned());
+    record.spec.grants.push("commands.trim-stream".to_owned());
     assert_eq!(missing_grants(&wanted, &record), []);
 }
 
@@ -316,7 +322,7 @@ fn a_rollback_goes_to_what_ran_before_and_never_back_and_forth() {
     assert_eq!(before(&state, name, 4).map(|found| found.number), Some(3));
     // A revision that differs only in being disabled is skipped.
     let mut rests = deployed('c');
-    rests.enabled = false;
+    rests.spec.enabled = false;
     append(&mut state, name, &rests);
     assert_eq!(before(&state, name, 5).map(|found| found.number), Some(3));
     // Canaries and removals never ran live, so they are skipped.
@@ -335,22 +341,22 @@ fn a_rollback_goes_to_what_ran_before_and_never_back_and_forth() {
 #[test]
 fn a_rollback_gives_no_grant_back_and_starts_nothing() {
     let mut first = deployed('a');
-    first.grants.push("commands.put-kv".to_owned());
-    first.kv_prefixes = vec!["tmp/".to_owned(), "old/".to_owned()];
+    first.spec.grants.push("commands.put-kv".to_owned());
+    first.spec.kv_prefixes = vec!["tmp/".to_owned(), "old/".to_owned()];
     first.canary = 3;
     let earlier = Revision {
         number: 1,
         record: first,
     };
     let mut now = deployed('b');
-    now.enabled = false;
-    now.grants = vec!["state".to_owned(), "storage.head".to_owned()];
-    now.kv_prefixes = vec!["tmp/".to_owned()];
+    now.spec.enabled = false;
+    now.spec.grants = vec!["state".to_owned(), "storage.head".to_owned()];
+    now.spec.kv_prefixes = vec!["tmp/".to_owned()];
     let back = now.back_to(&earlier);
     assert_eq!(back.module, stored('a'));
-    assert_eq!(back.grants, ["state"]);
-    assert_eq!(back.kv_prefixes, ["tmp/"]);
-    assert!(!back.enabled && !back.removed && back.canary == 0);
+    assert_eq!(back.spec.grants, ["state"]);
+    assert_eq!(back.spec.kv_prefixes, ["tmp/"]);
+    assert!(!back.spec.enabled && !back.removed && back.canary == 0);
 }
 
 #[test]
@@ -383,11 +389,12 @@ fn requests_to_run_are_read_with_their_plugin() {
 fn a_record_is_bounded() {
     let mut record = deployed('a');
     record
+        .spec
         .config
         .insert("a".to_owned(), json!("x".repeat(MAX_RECORD_BYTES)));
     assert!(
         record
-            .encode(record::Annex::default())
+            .encode(stored::Annex::default())
             .is_err_and(|found| found > MAX_RECORD_BYTES)
     );
 }

@@ -7,18 +7,15 @@ use aedile_state::State;
 
 use super::approval::is_approved;
 use super::versions::{Listed, Versions};
-use super::{Revision, revision, run_limits, uses_local_settings};
+use super::{Revision, revision, uses_local_settings};
 
 /// The revision that was live before `number`, if `number` has exactly its module and settings.
 pub(crate) fn continued_revision(state: &State, name: &str, number: u64) -> Option<u64> {
     let own = revision(state, name, number)?.ok()?;
     let live = live_before(state, name, number)?;
-    let extras = |number| {
-        let is_local = uses_local_settings(state, name, number);
-        (is_local, run_limits(state, name, number))
-    };
-    let is_unchanged =
-        own.record.same_setting(&live.record) && extras(number) == extras(live.number);
+    let is_unchanged = own.record.same_setting(&live.record)
+        && uses_local_settings(state, name, number)
+            == uses_local_settings(state, name, live.number);
     (is_unchanged && !mutant(Mutant::RestartsUnchangedVersion)).then_some(live.number)
 }
 

@@ -114,7 +114,7 @@ impl Versions {
         if let (Some(live), Some(builtin)) = (&versions.live, builtin)
             && uses_local_settings(state, name, live.number)
         {
-            let enabled = Some(live.record.enabled);
+            let enabled = Some(live.record.spec.enabled);
             versions.live = Some(versions.bound(live.number, builtin, enabled));
         }
         versions
@@ -135,7 +135,7 @@ impl Versions {
                 let module = line[approved].1.module.digest();
                 (line.iter()).position(|(_, record, _)| record.module.digest() == module)
             }
-            None if line.is_empty() || builtin.is_some_and(|builtin| builtin.enabled) => None,
+            None if line.is_empty() || builtin.is_some_and(|builtin| builtin.spec.enabled) => None,
             None => Some(0),
         };
         let latest = history
@@ -146,7 +146,7 @@ impl Versions {
             Some(position) => Some((line[position].0, line[position].1)),
             None => builtin.map(|builtin| (0, builtin)),
         };
-        let enabled = latest.map(|(_, record)| record.enabled);
+        let enabled = latest.map(|(_, record)| record.spec.enabled);
         versions.live = live.map(|(number, record)| versions.bound(number, record, enabled));
         versions.candidate = latest
             .filter(|(number, _)| live.is_none_or(|(live, _)| live != *number))
@@ -178,8 +178,8 @@ impl Versions {
             if record.action == Action::Revoke {
                 self.revocations.push(Revocation {
                     number: listed.number,
-                    grants: record.grants.clone(),
-                    kv_prefixes: record.kv_prefixes.clone(),
+                    grants: record.spec.grants.clone(),
+                    kv_prefixes: record.spec.kv_prefixes.clone(),
                 });
             }
             if record.canary > 0 && !mutant(Mutant::CanaryGoesLive) {
@@ -198,8 +198,12 @@ impl Versions {
     /// A revision as the later ones leave it.
     fn bound(&self, number: u64, record: &Record, enabled: Option<bool>) -> Revision {
         let mut record = record.clone();
-        record.enabled = enabled.unwrap_or(record.enabled);
-        self.restrict(number, &mut record.grants, &mut record.kv_prefixes);
+        record.spec.enabled = enabled.unwrap_or(record.spec.enabled);
+        self.restrict(
+            number,
+            &mut record.spec.grants,
+            &mut record.spec.kv_prefixes,
+        );
         Revision { number, record }
     }
 
@@ -256,7 +260,7 @@ mod tests {
             };
             let mut record = Record::new(Action::Deploy, ModuleRef::Stored(stored), String::new());
             record.canary = u32::from(marks.contains('c'));
-            record.enabled = !marks.contains('d');
+            record.spec.enabled = !marks.contains('d');
             record.removed = marks.contains('x');
             if marks.contains('r') {
                 record.action = Action::Rollback;
@@ -264,7 +268,7 @@ mod tests {
             if marks.contains('v') {
                 record.action = Action::Revoke;
             } else {
-                record.kv_prefixes.push("sessions/".to_owned());
+                record.spec.kv_prefixes.push("sessions/".to_owned());
             }
             (record, !marks.contains('u'))
         };
@@ -318,10 +322,10 @@ mod tests {
     #[test]
     fn what_a_candidate_has_lost_is_lost_to_the_live_version() {
         let live = |history| resolve(history, false).live.expect("a version").record;
-        assert!(!live("1 2c 2cd").enabled);
-        assert!(live("1d 2cd 2c").enabled);
-        assert!(live("1 2c 2cv").kv_prefixes.is_empty());
-        assert!(live("1 2c 2cv 2c").kv_prefixes.is_empty());
-        assert_eq!(live("1 2c 2cv 1 2c").kv_prefixes, ["sessions/"]);
+        assert!(!live("1 2c 2cd").spec.enabled);
+        assert!(live("1d 2cd 2c").spec.enabled);
+        assert!(live("1 2c 2cv").spec.kv_prefixes.is_empty());
+        assert!(live("1 2c 2cv 2c").spec.kv_prefixes.is_empty());
+        assert_eq!(live("1 2c 2cv 1 2c").spec.kv_prefixes, ["sessions/"]);
     }
 }

@@ -10,8 +10,7 @@ use super::held::{approved_key, put_approval};
 use super::local::Source;
 use super::lost_commits::current_wait;
 use super::read::{first_number, read};
-use super::record::Annex;
-use super::upgrade::run_limits::{inherited, run_limits};
+use super::stored::Annex;
 use super::{
     Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name,
     latest, latest_number, repetition, revision, revision_key, uses_local_settings,
@@ -83,7 +82,7 @@ pub enum ControlError {
 }
 
 /// Writes the revision after `previous` (0 for the first revision), stamped with the
-/// database time. It inherits its [run limits](super::run_limits()).
+/// database time.
 ///
 /// # Errors
 /// The record is invalid or the log write fails. Nothing was written unless the error is
@@ -108,8 +107,6 @@ pub struct WriteOptions<'a> {
     pub reloads: bool,
     /// For a promotion: what the canary could not exercise.
     pub not_exercised: &'a [NotExercised],
-    /// The run limits. By default, those of the revision that the record is derived from.
-    pub run_limits: Option<RunLimits>,
     /// The group of the jobs file that makes the change. By default, the job stays in its group.
     pub group: Option<&'a str>,
     /// The held run to approve in the same row, so that no run of the revision precedes that.
@@ -145,9 +142,10 @@ pub async fn write_revision(
     };
     let is_newest = latest_number(state, name) == previous;
     let source = Source::of_next(state, name, &record);
-    let limits = match options.run_limits {
-        Some(limits) if !record.removed => limits.applicable_to(&record.schedule.settings()),
-        _ => inherited(state, name, previous + 1, &record),
+    record.spec.run_limits = if record.removed {
+        RunLimits::default()
+    } else {
+        record.spec.run_limits.applicable_to(&record.spec.schedule)
     };
     let ends_wait = record.action == Action::Disable && current_wait(state, name).is_some();
     let membership = Membership::of(state, name);
@@ -160,7 +158,6 @@ pub async fn write_revision(
         && !ends_wait
         && uses_local_settings(state, name, previous) == (source == Source::Local)
         && before.record.same_setting(&record)
-        && run_limits(state, name, previous) == limits
     {
         return Ok(WriteOutcome::Unchanged { number: previous });
     }
@@ -178,12 +175,12 @@ pub async fn write_revision(
     let requests = options.requests.map(<[Grant]>::to_vec);
     let requests = requests.or_else(|| requested_grants(state, name, &record));
     let value = storable(record.encode(Annex {
-        settings: source,
-        requests: requests.as_deref(),
-        not_exercised: options.not_exercised,
-        run_limits: limits,
+        settings: Some(source),
+        requests: requests.as_deref().map(grant_names),
+        not_exercised: options.not_exercised.to_vec(),
         idempotent_module: options.idempotent_module || repetition::is_stored(state, name, &record),
-        group,
+        group: group.map(str::to_owned),
+        ..Annex::default()
     }))?;
     let put = Command::PutKvIfAbsent {
         key: key.clone(),
@@ -210,7 +207,7 @@ pub async fn write_revision(
             Ok(WriteOutcome::Written { number })
         }
         Some(Answer::Redundant(Value::Bytes(Some(known)))) => Ok(WriteOutcome::Lost {
-            winner: Box::new(read(name, &key, &known)),
+            winner: Box::new(read(&log.view().state, name, &key, &known)),
         }),
         // A snapshot replaced the row before this client read it.
         Some(Answer::Unknown) if log.view().state.kv_get(&key) == Some(&value) => {
@@ -230,7 +227,6 @@ pub async fn write_revision(
 pub fn check_storable(
     record: &Record,
     requests: &[Grant],
-    run_limits: RunLimits,
     group: Option<&str>,
 ) -> Result<(), ControlError> {
     let stamped = Record {
@@ -238,13 +234,16 @@ pub fn check_storable(
         ..record.clone()
     };
     let annex = Annex {
-        requests: Some(requests),
-        run_limits,
+        requests: Some(grant_names(requests)),
         idempotent_module: true,
-        group,
+        group: group.map(str::to_owned),
         ..Annex::default()
     };
     storable(stamped.encode(annex)).map(drop)
+}
+
+fn grant_names(grants: &[Grant]) -> Vec<String> {
+    grants.iter().map(ToString::to_string).collect()
 }
 
 fn storable(encoded: Result<Vec<u8>, usize>) -> Result<Vec<u8>, ControlError> {

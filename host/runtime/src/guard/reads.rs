@@ -6,7 +6,7 @@ use aedile_state::PICOMQ_PREFIXES;
 use super::KeyRule;
 use crate::control::key_subject::PLUGINS;
 use crate::control::settings::check_prefix;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 
 /// The host's keys that the manual offers to every plugin.
 const HOST_KEYS: [&str; 12] = [
@@ -32,7 +32,7 @@ const PICOMQ_TOKENS: &str = "auth/";
 pub(crate) struct ReadRule(Vec<String>);
 
 impl ReadRule {
-    pub(crate) fn new(plugin: &str, settings: &PluginSettings) -> Self {
+    pub(crate) fn new(plugin: &str, settings: &JobSpec) -> Self {
         let mut granted = settings.kv_prefixes.clone();
         granted.retain(|prefix| check_prefix(prefix).is_ok());
         let writable = KeyRule::new(plugin, granted);
@@ -100,10 +100,10 @@ mod tests {
 
     fn rule(kv_prefixes: &[&str], grants: &[&str]) -> ReadRule {
         let owned = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
-        let settings = PluginSettings {
+        let settings = JobSpec {
             kv_prefixes: owned(kv_prefixes),
             grants: owned(grants),
-            ..PluginSettings::default()
+            ..JobSpec::default()
         };
         ReadRule::new("job", &settings)
     }

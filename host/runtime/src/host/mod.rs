@@ -53,7 +53,7 @@ use crate::guard::{Guards, Item, KeyRule, ReadRule};
 use crate::host::notes::TickRecorder;
 use crate::host::picomq::streams::names::{self, StreamNames};
 use crate::host::picomq::streams::usage;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 use crate::tasks::TermTasks;
 use crate::tasks::handover::Reprieve;
 
@@ -119,7 +119,7 @@ impl<B: Backend> PluginHost<B> {
     pub(crate) fn new(
         tasks: &Arc<TermTasks<B>>,
         plugin: &str,
-        settings: &PluginSettings,
+        settings: &JobSpec,
         view: Arc<View>,
         now: i64,
     ) -> Self {
@@ -139,7 +139,7 @@ impl<B: Backend> PluginHost<B> {
             reprieve: Arc::default(),
             keys: KeyRule::new(plugin, settings.kv_prefixes.clone()),
             reads: ReadRule::new(plugin, settings),
-            quota: KvQuota::new(settings.limits.kv_bytes),
+            quota: KvQuota::new(settings.limits.applied().kv_bytes),
             append_prefixes: settings
                 .scopes_of(Grant::RECORDS_APPEND)
                 .map(str::to_owned)

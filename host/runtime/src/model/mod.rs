@@ -7,6 +7,7 @@ pub(crate) mod entropy;
 pub(crate) mod error;
 pub(crate) mod heartbeat;
 pub(crate) mod keyed_writes;
+pub(crate) mod limit_changes;
 pub(crate) mod lineage;
 pub(crate) mod not_exercised;
 pub(crate) mod options;
@@ -25,7 +26,7 @@ pub mod runs;
 pub(crate) mod schedule;
 #[cfg(feature = "openapi")]
 pub(crate) mod schema;
-pub(crate) mod settings;
+pub(crate) mod spec;
 pub mod status;
 pub(crate) mod stop_progress;
 pub(crate) mod store_record;
@@ -45,6 +46,11 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+
+/// A duration in milliseconds, as stored values have it.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// The time between two Unix times in milliseconds, or zero if `to` is the earlier one.
 pub(crate) fn elapsed(from: i64, to: i64) -> Duration {
@@ -66,7 +72,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The fields of a document that this version can read. The others have their defaults.
-fn readable_fields<T: Default + Serialize + DeserializeOwned>(document: &Value) -> T {
+pub(crate) fn readable_fields<T: Default + Serialize + DeserializeOwned>(document: &Value) -> T {
     let mut readable = json!(T::default());
     for (field, value) in document.as_object().into_iter().flatten() {
         let mut candidate = json!(T::default());

@@ -8,7 +8,7 @@ use aedile_supply::Trust;
 
 use crate::model::error::RuntimeError;
 use crate::model::orphan::OrphanOptions;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 
 /// A plugin that ships inside the binary.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct Builtin {
     pub bytes: Arc<[u8]>,
     /// The plugin's settings. `grants` is ignored: a built-in plugin receives the grants
     /// that its manifest requests.
-    pub settings: PluginSettings,
+    pub settings: JobSpec,
 }
 
 /// The backoff schedule for failed deletions, which ends with parking the object.

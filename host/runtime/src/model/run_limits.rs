@@ -7,7 +7,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use serde::{Deserialize, Serialize};
 
-use super::settings::ScheduleSettings;
+use super::spec::Schedule;
 
 const ATTEMPTS: RangeInclusive<u32> = 1..=10_000;
 const DEADLINE: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
@@ -80,7 +80,7 @@ impl RunLimits {
 
     /// These limits as the defaults for `schedule`. A job on demand keeps the attempts of a request.
     #[must_use]
-    pub fn as_defaults_for(self, schedule: &ScheduleSettings) -> Self {
+    pub fn as_defaults_for(self, schedule: &Schedule) -> Self {
         Self {
             attempts: self.attempts.filter(|_| !schedule.on_demand),
             ..self
@@ -94,7 +94,7 @@ impl RunLimits {
     /// A value is malformed, or fails [`Self::check`].
     pub fn changed(
         self,
-        schedule: &ScheduleSettings,
+        schedule: &Schedule,
         attempts: Option<&str>,
         deadline: Option<&str>,
     ) -> Result<Self, RunLimitError> {
@@ -116,7 +116,7 @@ impl RunLimits {
     ///
     /// # Errors
     /// A limit is out of range, or has no meaning for the schedule.
-    pub fn check(&self, schedule: &ScheduleSettings) -> Result<(), RunLimitError> {
+    pub fn check(&self, schedule: &Schedule) -> Result<(), RunLimitError> {
         if let Some(count) = self.attempts.filter(|count| !ATTEMPTS.contains(count)) {
             return Err(RunLimitError::bad_count(count));
         }
@@ -138,7 +138,7 @@ impl RunLimits {
 
     /// The limits that have a meaning for `schedule`.
     #[must_use]
-    pub fn applicable_to(self, schedule: &ScheduleSettings) -> Self {
+    pub fn applicable_to(self, schedule: &Schedule) -> Self {
         Self {
             deadline_ms: self.deadline_ms.filter(|_| schedule.cron.is_some()),
             ..self

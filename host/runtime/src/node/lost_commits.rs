@@ -151,7 +151,6 @@ impl WaitWriter<'_> {
         });
         let (record, remedy) = if let Some((state, latest)) = deployed {
             requests = requested_grants(state, plugin, &latest.record);
-            options.run_limits = Some(control::run_limits(state, plugin, latest.number));
             (latest.record, Action::Enable)
         } else if let Some(local) = self.local_settings(plugin) {
             local
@@ -161,11 +160,9 @@ impl WaitWriter<'_> {
         options.requests = requests.as_deref();
         let who = format!("{AUTOMATIC_AUTHOR}{}", self.context.deps.options.node);
         let why = reason(plugin, lost, remedy);
-        let record = Record {
-            enabled: false,
-            of: None,
-            ..record.by(Action::Disable, &who, &why)
-        };
+        let mut record = record.by(Action::Disable, &who, &why);
+        record.spec.enabled = false;
+        record.of = None;
         let previous = control::latest_number(self.current, plugin);
         let outcome = write_revision(self.log, plugin, previous, record, options).await?;
         if let WriteOutcome::Written { number } = outcome {

@@ -17,7 +17,6 @@ use crate::control::picomq::hold::Target;
 use crate::control::{self, Record};
 use crate::model::activity::Running;
 use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
-use crate::model::run_limits::RunLimits;
 use crate::model::status::{Status, UndeleteWindow};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
@@ -197,12 +196,6 @@ pub fn is_loaded(observer: &Observer, name: &str) -> bool {
         .borrow()
         .plugins
         .contains_key(name)
-}
-
-/// The run limits that the node's configuration gives a built-in plugin.
-pub fn own_run_limits(observer: &Observer, name: &str) -> RunLimits {
-    let configured = &observer.context.deps.services.builtin_run_limits;
-    configured.get(name).copied().unwrap_or_default()
 }
 
 /// The node's store.

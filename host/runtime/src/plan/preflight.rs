@@ -13,7 +13,7 @@ use super::{NotExercised, Plan, TickReport};
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 use crate::scheduler::{PluginPass, Ticker as _};
 use crate::source::{GrantSource, load};
 
@@ -25,7 +25,7 @@ pub struct Candidate {
     /// The settings. `grants` only limits appends to its name prefixes, if it has any:
     /// a dry run changes nothing, so the module receives
     /// the grants that its manifest requests.
-    pub settings: PluginSettings,
+    pub settings: JobSpec,
 }
 
 /// Why a candidate failed its preflight check.
@@ -133,7 +133,7 @@ async fn load_and_tick(
         store,
     } = parts;
     options.validate()?;
-    let settings = PluginSettings {
+    let settings = JobSpec {
         enabled: true,
         ..candidate.settings
     };

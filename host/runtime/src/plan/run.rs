@@ -106,7 +106,6 @@ fn dry_run<'a>(
             state: &run.tasks.guards.backend.latest().state,
             store,
             standby: &services.standby,
-            builtin_run_limits: &services.builtin_run_limits,
             bound: load_timeout(&engine),
             follows: false,
         };

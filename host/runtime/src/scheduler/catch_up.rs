@@ -30,7 +30,7 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     pub(super) fn of(loaded: &LoadedPlugin, state: &State, now: UnixMillis) -> Self {
-        let config = &loaded.settings.config;
+        let config = &loaded.settings.config_value();
         let job = loaded.is_builtin.then_some(loaded.manifest().name.as_str());
         let is_per_period = job == Some("sql") && takes_scheduled_time(config);
         // Any other plugin must tolerate a tick that is repeated under its run's id.
@@ -45,7 +45,7 @@ impl CatchUp {
         let lost_until = || last_loss_of_runs(state, now);
         Self {
             is_per_period,
-            deadline: loaded.run_limits.deadline(),
+            deadline: loaded.settings.run_limits.deadline(),
             lost_until: matters.then(lost_until).flatten(),
             is_replayable,
             is_idempotent: loaded.is_idempotent(),

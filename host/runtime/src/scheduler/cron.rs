@@ -127,17 +127,17 @@ pub(super) fn due_before_disable(
     let ended = last_ended(state, loaded, cron, now);
     let is_same_schedule = |record: &Record| {
         !record.removed
-            && record.schedule.cron.is_some()
-            && record.schedule.cron == loaded.settings.schedule.cron
+            && record.spec.schedule.cron.is_some()
+            && record.spec.schedule.cron == loaded.settings.schedule.cron
     };
     let in_force = records(state, loaded.name(), loaded.revision.unwrap_or(0)).filter(is_in_force);
     let (mut periods, mut end) = (Vec::new(), None);
     for record in in_force.take_while(is_same_schedule) {
         let set = UnixMillis(record.at_ms);
-        if let Some(end) = end.filter(|_| record.enabled) {
+        if let Some(end) = end.filter(|_| record.spec.enabled) {
             periods.push((ended.unwrap_or(set).max(set), end));
         }
-        if end.is_some() || !record.enabled {
+        if end.is_some() || !record.spec.enabled {
             end = Some(set);
         }
         if Some(set) <= ended {
@@ -162,9 +162,9 @@ pub(crate) fn done(
     // A revision without a schedule says nothing about a change to the node's own settings.
     let set = records
         .next()
-        .filter(|newest| !changed || newest.schedule.cron.is_some())
+        .filter(|newest| !changed || newest.spec.schedule.cron.is_some())
         .map(|newest| {
-            let mut earlier = since_set(records, newest.schedule.cron.as_deref());
+            let mut earlier = since_set(records, newest.spec.schedule.cron.as_deref());
             let mut since = newest.at_ms;
             // Revisions from before the last run cannot change the result.
             while noted < Some(UnixMillis(since))

@@ -204,7 +204,7 @@ impl OpenRun {
 
     /// Whether the run must be seen to its end under its own id, even after a disable.
     pub(super) fn is_tracked(&self, loaded: &LoadedPlugin) -> bool {
-        let matters = loaded.run_limits.can_end_run() || !loaded.is_idempotent();
+        let matters = loaded.settings.run_limits.can_end_run() || !loaded.is_idempotent();
         self.is_read || (self.attempts.has_begun() && matters)
     }
 
@@ -225,7 +225,7 @@ impl OpenRun {
         };
         let until_next = next.map_or(Duration::MAX, |next| elapsed(ended.0, next.0));
         self.attempt = None;
-        self.attempts = self.attempts.after(event, loaded.run_limits);
+        self.attempts = self.attempts.after(event, loaded.settings.run_limits);
         let delay = self.attempts.delay(event, until_next);
         self.delay = (!delay.is_zero()).then(|| Delay {
             from: ended.0,

@@ -18,10 +18,9 @@ use super::{health_report, metrics};
 use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::lock;
-use crate::model::run_limits::RunLimits;
 use crate::model::runs::{is_interim, is_same_entry};
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::Wait;
@@ -37,8 +36,7 @@ const RETRIES_BEFORE_WARNING: u32 = 5;
 struct Entry {
     /// The module and settings that `breaker` applies to.
     digest: String,
-    settings: PluginSettings,
-    run_limits: RunLimits,
+    settings: JobSpec,
     breaker: CircuitBreaker,
     backoff: Option<Backoff>,
     /// When the next scheduled tick is expected, by the boot clock and in Unix milliseconds.
@@ -229,7 +227,7 @@ impl PluginStats {
                     let text = ticked.end.text.clone();
                     let wait = entry.breaker.failed(failure, text, &self.policy, entropy);
                     // The run's attempts take the place of backoff and quarantine.
-                    let has_attempts = loaded.run_limits.attempts.is_some();
+                    let has_attempts = loaded.settings.run_limits.attempts.is_some();
                     entry.breaker.quarantined &= !has_attempts;
                     if has_attempts && ticked.status() != TickStatus::NotStarted {
                         entry.backoff = None;
@@ -410,7 +408,7 @@ impl PluginStats {
                         name: name.clone(),
                         state: PluginState::Absent,
                         schedule: loaded.timetable.text(),
-                        limits: (&loaded.settings.limits).into(),
+                        limits: (&loaded.settings.limits.applied()).into(),
                         ..PluginStatus::default()
                     };
                 }
@@ -425,7 +423,7 @@ impl PluginStats {
                     wanted: None,
                     rolled_back_from: None,
                     schedule: loaded.timetable.text(),
-                    limits: (&loaded.settings.limits).into(),
+                    limits: (&loaded.settings.limits.applied()).into(),
                     state: entry.state(loaded, leads, stops),
                     last: entry.last.clone(),
                     next: entry.next.filter(|_| leads).map(|(_, unix)| unix),
@@ -484,9 +482,7 @@ impl Entry {
     }
 
     fn describes(&self, loaded: &LoadedPlugin) -> bool {
-        self.run_limits == loaded.run_limits
-            && self.digest == loaded.plugin.digest()
-            && self.settings == loaded.settings
+        self.digest == loaded.plugin.digest() && self.settings == loaded.settings
     }
 
     fn replace(&mut self, loaded: &LoadedPlugin) {
@@ -501,7 +497,6 @@ impl Entry {
             self.probation = Probation::default();
         }
         self.settings.clone_from(&loaded.settings);
-        self.run_limits = loaded.run_limits;
         self.breaker = CircuitBreaker::default();
         self.backoff = None;
         self.next = None;

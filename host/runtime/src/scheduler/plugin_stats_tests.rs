@@ -29,8 +29,11 @@ async fn overtaken() -> (PluginStats, [Arc<LoadedPlugin>; 2]) {
     loaded.revision = Some(1);
     let one = Arc::new(loaded.clone());
     loaded.revision = Some(2);
-    loaded.settings.config["changed"] = true.into();
-    loaded.config = loaded.settings.config.to_string();
+    loaded
+        .settings
+        .config
+        .insert("changed".to_owned(), true.into());
+    loaded.config = loaded.settings.config_value().to_string();
     let two = Arc::new(loaded);
     let policy = FailurePolicy {
         failures: 1,

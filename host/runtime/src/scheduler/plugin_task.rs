@@ -281,7 +281,7 @@ impl PluginTask {
             && is_confirmed
             && loaded.timetable.interval().is_some()
             && loaded.is_idempotent()
-            && !loaded.run_limits.can_end_run()
+            && !loaded.settings.run_limits.can_end_run()
             && loaded.manifest().grants.iter().any(Grant::destructive)
         {
             policy.set_due(Due::At(self.term.clock.boot()));
@@ -292,7 +292,7 @@ impl PluginTask {
 
     /// Judges the due run again once a restore is put to use, because the former database may have had it.
     fn follow_restore(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
-        let matters = !loaded.is_idempotent() || loaded.run_limits.attempts.is_some();
+        let matters = !loaded.is_idempotent() || loaded.settings.run_limits.attempts.is_some();
         let is_pending = matters && lineage::is_pending(&self.term.backend().latest().state);
         let was_pending = std::mem::replace(&mut self.is_pending, is_pending);
         if was_pending && !is_pending && !loaded.is_idempotent() {
@@ -329,7 +329,7 @@ impl PluginTask {
             || !self.has_caught_up
             || is_withdrawn(&view.state, &self.name, loaded.revision);
         // A restored database refuses every effect until it is in use, which would waste the attempts.
-        let is_held = loaded.run_limits.attempts.is_some() && self.is_pending;
+        let is_held = loaded.settings.run_limits.attempts.is_some() && self.is_pending;
         drop(view);
         let queue = if stopped {
             self.runner.interrupt().await;
@@ -506,13 +506,14 @@ fn has_same_live_version(one: &LoadedPlugin, other: &LoadedPlugin) -> bool {
         && !other.canary_only
         && one.plugin.digest() == other.plugin.digest()
         && one.settings == other.settings
-        && one.run_limits == other.run_limits
 }
 
 /// How long a tick of the live version or its canary can take, with its waits.
 fn longest_tick(loaded: &LoadedPlugin) -> Duration {
-    let longest =
-        |loaded: &LoadedPlugin| 2 * loaded.settings.limits.wall + loaded.settings.limits.grace;
+    let longest = |loaded: &LoadedPlugin| {
+        let limits = loaded.settings.limits.applied();
+        2 * limits.wall + limits.grace
+    };
     let canary = loaded.canary.as_ref();
     longest(loaded).max(canary.map_or(Duration::ZERO, |canary| longest(&canary.loaded)))
 }

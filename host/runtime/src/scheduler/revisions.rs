@@ -48,7 +48,7 @@ impl RevisionWriter<'_> {
             () = self.term.guards.backend.authority.ended() => return,
         };
         let (plugin, view) = (self.running.name(), self.term.guards.backend.log.view());
-        let Some(target) = target else {
+        let Some(mut target) = target else {
             return tracing::error!(
                 plugin,
                 revision = number,
@@ -67,10 +67,8 @@ impl RevisionWriter<'_> {
             );
             return self.term.stats.advise(plugin, &advice);
         }
-        let options = WriteOptions {
-            run_limits: Some(limits_after_rollback(&view.state, plugin, &bad, &target)),
-            ..WriteOptions::default()
-        };
+        target.spec.run_limits = limits_after_rollback(&bad, &target);
+        let options = WriteOptions::default();
         self.write(number, target, Action::Rollback, why, options)
             .await;
     }
@@ -139,7 +137,7 @@ impl RevisionWriter<'_> {
             && is_kept
             && current != another
         {
-            target.schedule.interval_ms = u64::try_from(current.as_millis()).ok();
+            target.spec.schedule.interval_ms = u64::try_from(current.as_millis()).ok();
         }
     }
 

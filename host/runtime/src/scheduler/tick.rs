@@ -359,7 +359,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let advanced = host.advanced.clone();
     let notes = host.notes.clone();
     let account = host.account.clone();
-    let limits = &loaded.settings.limits;
+    let limits = &loaded.settings.limits.applied();
     let tick = match wrap(host) {
         Ok(host) => loaded.plugin.tick(input, host, limits, control).await,
         Err(error) => return TickResult::not_started(started, error),

@@ -21,10 +21,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::load::{GrantSource, LoadedPlugin, load};
-use super::{PluginSettings, Problem, SettingsFile};
+use super::{Problem, SettingsFile};
 use crate::control::stand_in::{Behaviour, NO_STAND_IN};
 use crate::model::error::chain;
 use crate::model::run_limits::RunLimits;
+use crate::model::spec::JobSpec;
 
 /// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +48,7 @@ struct PluginFingerprint {
 /// The contents of a plugin's files.
 struct Content {
     bytes: Vec<u8>,
-    settings: PluginSettings,
-    run_limits: RunLimits,
+    settings: JobSpec,
     settings_file: Option<PathBuf>,
     signature: Option<String>,
 }
@@ -380,7 +380,7 @@ impl File {
                     let is_outdated = persistence == Persistence::Temporary
                         && !loaded
                             .behaviour()
-                            .may_stand_in_for(Behaviour::of_settings(&settings));
+                            .may_stand_in_for(Behaviour::of(&settings));
                     if is_outdated {
                         text.push_str(NO_STAND_IN);
                     }
@@ -412,7 +412,7 @@ impl File {
 struct Refused {
     failure: LoadFailure,
     /// The new settings, if they could be parsed.
-    settings: Option<Box<PluginSettings>>,
+    settings: Option<Box<JobSpec>>,
 }
 
 impl From<LoadFailure> for Refused {
@@ -433,7 +433,6 @@ async fn ready(
     let Content {
         bytes,
         settings,
-        run_limits,
         signature,
         ..
     } = content;
@@ -450,7 +449,6 @@ async fn ready(
     let grant_source = GrantSource::Settings;
     load(engine, bytes.into(), set, grant_source, origin)
         .await
-        .map(|loaded| loaded.with_run_limits(run_limits))
         .map_err(refused)
 }
 
@@ -516,8 +514,8 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
     let before = stamp(module)?;
     let bytes = aedile_supply::file::read(module, aedile_storage::MODULE_BYTES)?;
     let file = SettingsFile::find(module);
-    let (settings, run_limits) = match &file {
-        Some(file) => file.read_with_run_limits().map_err(|error| {
+    let settings = match &file {
+        Some(file) => file.read(RunLimits::default()).map_err(|error| {
             io::Error::new(error.kind(), format!("{}: {error}", file.path.display()))
         })?,
         None => Default::default(),
@@ -532,7 +530,6 @@ fn read(module: &Path, signed: bool) -> io::Result<(Content, PluginFingerprint)>
     let content = Content {
         bytes,
         settings,
-        run_limits,
         settings_file: file.map(|file| file.path),
         signature,
     };

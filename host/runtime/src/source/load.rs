@@ -7,7 +7,6 @@ use aedile_clock::SharedClock;
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 use futures_util::{StreamExt as _, stream};
 
-use super::PluginSettings;
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::shared::SharedModule;
 use crate::control::repetition::Repetition;
@@ -15,8 +14,8 @@ use crate::control::settings::{check_declared_lease, check_scope, grant_argument
 use crate::control::stand_in::Behaviour;
 use crate::model::error::chain;
 use crate::model::options::Builtin;
-use crate::model::run_limits::RunLimits;
 use crate::model::schedule::Interval;
+use crate::model::spec::JobSpec;
 use crate::model::timetable::{Cron, Timetable};
 
 /// Keeps a plugin from ticking in a busy loop.
@@ -33,11 +32,10 @@ pub(crate) struct LoadedPlugin {
     pub(crate) plugin: Plugin,
     /// Keeps a stored module available to other revisions and instances.
     pub(crate) _shared: Option<Arc<SharedModule>>,
-    pub(crate) settings: PluginSettings,
+    pub(crate) settings: JobSpec,
     /// The configuration as JSON text.
     pub(crate) config: String,
     pub(crate) timetable: Timetable,
-    pub(crate) run_limits: RunLimits,
     /// Where the module came from, for display.
     pub(crate) origin: String,
     /// Whether its module is part of this binary.
@@ -69,7 +67,7 @@ impl LoadedPlugin {
     }
 
     /// Whether `settings` would disable the plugin or remove one of its grants or prefixes.
-    pub(crate) fn exceeds(&self, settings: &PluginSettings) -> bool {
+    pub(crate) fn exceeds(&self, settings: &JobSpec) -> bool {
         let has = &self.settings;
         let may = settings;
         let beyond = |has: &[String], may: &[String]| has.iter().any(|text| !may.contains(text));
@@ -78,16 +76,9 @@ impl LoadedPlugin {
             || beyond(&has.kv_prefixes, &may.kv_prefixes)
     }
 
-    pub(super) fn with_run_limits(self: Arc<Self>, run_limits: RunLimits) -> Arc<Self> {
-        Arc::new(Self {
-            run_limits,
-            ..Arc::unwrap_or_clone(self)
-        })
-    }
-
     pub(super) fn behaviour(&self) -> Behaviour<'_> {
         // A built-in plugin's settings do not list its grants.
-        Behaviour::of_settings(&self.settings).with_grants(&self.manifest().grants)
+        Behaviour::of(&self.settings).with_grants(&self.manifest().grants)
     }
 
     /// Whether it can delete or send.
@@ -100,7 +91,7 @@ impl LoadedPlugin {
         let repetition = Repetition {
             has_effects: self.has_effects(),
             is_declared: self.plugin.declarations().idempotent,
-            is_set: self.run_limits.idempotent,
+            is_set: self.settings.run_limits.idempotent,
         };
         repetition.is_harmless()
     }
@@ -178,7 +169,7 @@ async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedPlu
 pub(crate) async fn load(
     engine: &Engine,
     bytes: Arc<[u8]>,
-    mut settings: PluginSettings,
+    mut settings: JobSpec,
     grant_source: GrantSource,
     origin: String,
 ) -> Result<Arc<LoadedPlugin>, LoadFailure> {
@@ -240,7 +231,7 @@ pub(crate) async fn load(
 /// without a revision, validation waits until it is enabled.
 pub(crate) async fn ready(
     plugin: Plugin,
-    settings: PluginSettings,
+    settings: JobSpec,
     origin: String,
     revision: Option<u64>,
 ) -> Result<LoadedPlugin, LoadFailure> {
@@ -249,9 +240,11 @@ pub(crate) async fn ready(
             .map_err(LoadFailure::refusal)?;
     }
     let timetable = timetable(&plugin, &settings).map_err(LoadFailure::refusal)?;
-    let config = settings.config.to_string();
+    let config = settings.config_value().to_string();
     if settings.enabled || revision.is_some() {
-        let answer = plugin.validate_config(&config, &settings.limits).await;
+        let answer = plugin
+            .validate_config(&config, &settings.limits.applied())
+            .await;
         if let Err(text) = answer.map_err(|end| LoadFailure::from(LoadFault::Validation(&end)))? {
             let text = format!("the plugin rejected its configuration: {text}");
             return Err(LoadFailure::refusal(text));
@@ -264,7 +257,6 @@ pub(crate) async fn ready(
         settings,
         config,
         timetable,
-        run_limits: RunLimits::default(),
         origin,
         is_builtin: false,
         revision,
@@ -273,7 +265,7 @@ pub(crate) async fn ready(
     })
 }
 
-pub(super) fn timetable(plugin: &Plugin, settings: &PluginSettings) -> Result<Timetable, String> {
+pub(super) fn timetable(plugin: &Plugin, settings: &JobSpec) -> Result<Timetable, String> {
     let wanted = plugin.manifest().schedule;
     let schedule = &settings.schedule;
     if schedule.on_demand {
@@ -286,10 +278,10 @@ pub(super) fn timetable(plugin: &Plugin, settings: &PluginSettings) -> Result<Ti
     }
     Ok(Timetable::Every(Interval {
         interval: schedule
-            .interval
+            .interval()
             .unwrap_or(wanted.interval)
             .max(MIN_INTERVAL),
-        jitter: schedule.jitter.unwrap_or(wanted.jitter),
+        jitter: schedule.jitter().unwrap_or(wanted.jitter),
     }))
 }
 

@@ -13,11 +13,10 @@ pub(crate) use deployed::{RevisionLoader, Viability};
 pub use failure::{LoadFault, Persistence};
 pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
 pub use settings::{
-    SETTINGS_KEYS, SettingsError, check_keys, parse_settings, parse_settings_with_run_limits,
-    settings_of, settings_warnings, warnings_of,
+    SETTINGS_KEYS, SettingsError, check_keys, parse_settings, settings_of, settings_warnings,
+    warnings_of,
 };
-pub use settings_file::{SettingsFile, read_with_defaults};
+pub use settings_file::SettingsFile;
 pub(crate) use watch::{DeploySource, PluginSet, Sources, load_timeout};
 
 pub use crate::model::report::Problem;
-pub use crate::model::settings::{PluginSettings, ScheduleSettings};

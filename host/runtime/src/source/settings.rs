@@ -6,10 +6,11 @@ use aedile_engine::{Limits, value};
 use aedile_storage::typo_distance;
 use toml::{Table, Value};
 
-use super::{PluginSettings, ScheduleSettings};
-use crate::control::{LimitChanges, check_lease, check_prefix};
+use crate::control::{LimitChanges, Schedule, check_lease, check_prefix};
+use crate::model::millis;
 use crate::model::run_limits::RunLimits;
 use crate::model::schedule::check_interval;
+use crate::model::spec::JobSpec;
 use crate::model::timetable::{check_cron, cron_warning};
 
 /// An error in a settings file.
@@ -57,28 +58,18 @@ const SCHEDULE: [&str; 6] = [
     "deadline",
 ];
 
-/// Parses a settings file. Its run limits are only validated.
+/// Parses a settings file.
 ///
 /// # Errors
 /// Returns the first error, with its key.
-pub fn parse_settings(text: &str) -> Result<PluginSettings, SettingsError> {
-    parse_settings_with_run_limits(text).map(|(settings, _)| settings)
-}
-
-/// Parses a settings file, including its `attempts`, `deadline` and `idempotent`.
-///
-/// # Errors
-/// Returns the first error, with its key.
-pub fn parse_settings_with_run_limits(
-    text: &str,
-) -> Result<(PluginSettings, RunLimits), SettingsError> {
+pub fn parse_settings(text: &str) -> Result<JobSpec, SettingsError> {
     parse_with_defaults(text, RunLimits::default())
 }
 
 pub(super) fn parse_with_defaults(
     text: &str,
     defaults: RunLimits,
-) -> Result<(PluginSettings, RunLimits), SettingsError> {
+) -> Result<JobSpec, SettingsError> {
     let table: Table = text.parse().map_err(|error: toml::de::Error| {
         SettingsError::Syntax(error.to_string().trim_end().to_owned())
     })?;
@@ -94,11 +85,8 @@ pub(super) fn parse_with_defaults(
 ///
 /// # Errors
 /// Returns the first error, with its key.
-pub fn settings_of(
-    table: &Table,
-    defaults: RunLimits,
-) -> Result<(PluginSettings, RunLimits), SettingsError> {
-    let mut settings = PluginSettings::default();
+pub fn settings_of(table: &Table, defaults: RunLimits) -> Result<JobSpec, SettingsError> {
+    let mut settings = JobSpec::default();
     if let Some(value) = table.get("enabled") {
         settings.enabled = boolean("enabled", value)?;
     }
@@ -125,49 +113,49 @@ pub fn settings_of(
         if let Value::String(text) = value {
             return Err(invalid("schedule", &schedule_as_table(text)));
         }
-        let table = subtable("schedule", value)?;
-        check_keys(table, "schedule.", &SCHEDULE)?;
-        settings.schedule.interval = duration(table, "schedule.interval", "interval")?;
-        settings.schedule.jitter = duration(table, "schedule.jitter", "jitter")?;
-        for (key, time) in [
-            ("schedule.interval", settings.schedule.interval),
-            ("schedule.jitter", settings.schedule.jitter),
-        ] {
-            check_interval(time.unwrap_or_default()).map_err(|error| invalid(key, &error))?;
-        }
-        if let Some(value) = table.get("cron") {
-            let text = value
-                .as_str()
-                .ok_or_else(|| invalid("schedule.cron", "must be a string: \"0 3 * * *\""))?;
-            check_cron(text).map_err(|error| invalid("schedule.cron", &error))?;
-            settings.schedule.cron = Some(text.to_owned());
-        }
-        if let Some(value) = table.get("on-demand") {
-            settings.schedule.on_demand = boolean("schedule.on-demand", value)?;
-        }
-        let ways = [
-            settings.schedule.interval.is_some(),
-            settings.schedule.cron.is_some(),
-            settings.schedule.on_demand,
-        ];
-        if ways.into_iter().filter(|way| *way).count() > 1 {
-            return Err(invalid(
-                "schedule",
-                "set only one of an interval, a cron expression and on demand",
-            ));
-        }
+        settings.schedule = schedule(subtable("schedule", value)?)?;
     }
     if let Some(value) = table.get("config") {
-        settings.config = json(&Value::Table(subtable("config", value)?.clone()));
+        settings.config = json_object(subtable("config", value)?);
     }
     if let Some(value) = table.get("limits") {
-        limits(subtable("limits", value)?, &mut settings.limits)?;
+        settings.limits = limits(subtable("limits", value)?)?;
     }
-    let mut run_limits = run_limits(table, &settings.schedule, defaults)?;
+    settings.run_limits = run_limits(table, &settings.schedule, defaults)?;
     if let Some(value) = table.get("idempotent") {
-        run_limits.idempotent = boolean("idempotent", value)?;
+        settings.run_limits.idempotent = boolean("idempotent", value)?;
     }
-    Ok((settings, run_limits))
+    Ok(settings)
+}
+
+fn schedule(table: &Table) -> Result<Schedule, SettingsError> {
+    check_keys(table, "schedule.", &SCHEDULE)?;
+    let mut schedule = Schedule {
+        interval_ms: period_ms(table, "interval")?,
+        jitter_ms: period_ms(table, "jitter")?,
+        ..Schedule::default()
+    };
+    if let Some(value) = table.get("cron") {
+        let text = value
+            .as_str()
+            .ok_or_else(|| invalid("schedule.cron", "must be a string: \"0 3 * * *\""))?;
+        check_cron(text).map_err(|error| invalid("schedule.cron", &error))?;
+        schedule.cron = Some(text.to_owned());
+    }
+    if let Some(value) = table.get("on-demand") {
+        schedule.on_demand = boolean("schedule.on-demand", value)?;
+    }
+    schedule
+        .check_kind()
+        .map_err(|reason| invalid("schedule", reason))?;
+    Ok(schedule)
+}
+
+fn period_ms(schedule: &Table, name: &str) -> Result<Option<u64>, SettingsError> {
+    let key = format!("schedule.{name}");
+    let time = duration(schedule, &key, name)?;
+    check_interval(time.unwrap_or_default()).map_err(|error| invalid(&key, &error))?;
+    Ok(time.map(millis))
 }
 
 /// Says how to write a schedule that was given as a string.
@@ -181,7 +169,7 @@ fn schedule_as_table(text: &str) -> String {
 
 fn run_limits(
     file: &Table,
-    schedule: &ScheduleSettings,
+    schedule: &Schedule,
     defaults: RunLimits,
 ) -> Result<RunLimits, SettingsError> {
     let text = |key: &str| match file.get("schedule")?.get(key)? {
@@ -222,8 +210,9 @@ fn boolean(key: &str, value: &Value) -> Result<bool, SettingsError> {
     parsed.ok_or_else(|| invalid(key, "must be true or false"))
 }
 
-fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
+fn limits(table: &Table) -> Result<LimitChanges, SettingsError> {
     check_keys(table, "limits.", &LimitChanges::NAMES)?;
+    let mut limits = Limits::default();
     if let Some(bytes) = size(table, "limits.memory", "memory")? {
         limits.memory = bytes;
     }
@@ -250,7 +239,8 @@ fn limits(table: &Table, limits: &mut Limits) -> Result<(), SettingsError> {
     }
     limits
         .validate()
-        .map_err(|error| invalid("limits", &error.to_string()))
+        .map_err(|error| invalid("limits", &error.to_string()))?;
+    Ok(LimitChanges::of(&limits))
 }
 
 /// Checks that a table has only these keys. `place` is its path, with a trailing dot.
@@ -335,12 +325,15 @@ fn json(value: &Value) -> serde_json::Value {
         Value::Boolean(truth) => (*truth).into(),
         Value::Datetime(time) => time.to_string().into(),
         Value::Array(items) => items.iter().map(json).collect(),
-        Value::Table(table) => table
-            .iter()
-            .map(|(key, value)| (key.clone(), json(value)))
-            .collect::<serde_json::Map<_, _>>()
-            .into(),
+        Value::Table(table) => json_object(table).into(),
     }
+}
+
+fn json_object(table: &Table) -> serde_json::Map<String, serde_json::Value> {
+    let entries = table.iter();
+    entries
+        .map(|(key, value)| (key.clone(), json(value)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -379,13 +372,13 @@ mod tests {
         assert_eq!(settings.lease.as_deref(), Some("reports"));
         assert_eq!(settings.grants, ["state", "commands.put-kv"]);
         assert_eq!(settings.kv_prefixes, ["tmp/"]);
-        assert_eq!(settings.schedule.interval, Some(Duration::from_secs(30)));
-        assert_eq!(settings.schedule.jitter, Some(Duration::from_secs(3)));
-        assert_eq!(settings.limits.cpu, Duration::from_secs(2));
-        assert_eq!(settings.limits.wall, Duration::from_secs(20));
-        assert_eq!(settings.limits.kv_bytes, 1 << 20);
+        assert_eq!(settings.schedule.interval(), Some(Duration::from_secs(30)));
+        assert_eq!(settings.schedule.jitter(), Some(Duration::from_secs(3)));
+        assert_eq!(settings.limits.applied().cpu, Duration::from_secs(2));
+        assert_eq!(settings.limits.applied().wall, Duration::from_secs(20));
+        assert_eq!(settings.limits.applied().kv_bytes, 1 << 20);
         assert_eq!(
-            settings.config,
+            serde_json::json!(settings.config),
             serde_json::json!({"keep": 7, "deep": {"list": [1, "two", true]}})
         );
     }
@@ -395,7 +388,7 @@ mod tests {
         let settings = parse_settings("").expect("valid");
         assert_eq!(settings.grants, crate::control::DEFAULT_GRANTS);
         assert!(settings.enabled && !settings.fenced && settings.kv_prefixes.is_empty());
-        assert_eq!(settings.config, serde_json::json!({}));
+        assert_eq!(serde_json::json!(settings.config), serde_json::json!({}));
     }
 
     #[test]

@@ -3,9 +3,9 @@
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::PluginSettings;
 use super::settings::parse_with_defaults;
 use crate::model::run_limits::RunLimits;
+use crate::model::spec::JobSpec;
 
 const MAX_BYTES: u64 = 1 << 20;
 
@@ -55,20 +55,33 @@ impl SettingsFile {
         })
     }
 
-    /// Reads the settings, and logs a warning for each shadowed file.
+    /// Reads the settings, and logs a warning for each shadowed file. `defaults` are the run limits
+    /// that apply unless the file sets them.
     ///
     /// # Errors
     /// The file is unreadable, too large or invalid. The error does not include the path.
-    pub fn read(&self) -> io::Result<PluginSettings> {
-        self.read_with_run_limits().map(|(settings, _)| settings)
-    }
-
-    /// [`Self::read`], including the schedule's `attempts` and `deadline`.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn read_with_run_limits(&self) -> io::Result<(PluginSettings, RunLimits)> {
-        read_with_defaults(self, RunLimits::default())
+    pub fn read(&self, defaults: RunLimits) -> io::Result<JobSpec> {
+        for other in &self.shadowed {
+            let other = other.display();
+            let used = self.path.display();
+            tracing::warn!("{other} is not used, because {used} takes precedence");
+        }
+        let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+        let mut bytes = Vec::new();
+        std::fs::File::open(&self.path)
+            .and_then(|opened| opened.take(MAX_BYTES + 1).read_to_end(&mut bytes))
+            .map_err(|error| io::Error::other(format!("the settings cannot be read: {error}")))?;
+        if bytes.len() as u64 > MAX_BYTES {
+            let reason = format!("the settings file is too large; the limit is {MAX_BYTES} bytes");
+            return Err(invalid(reason));
+        }
+        let text = String::from_utf8(bytes).ok();
+        // UTF-16 without a byte order mark can be valid UTF-8, but is full of NULs.
+        let Some(text) = text.filter(|text| !text.contains('\0')) else {
+            let reason = "the file is not UTF-8 text, which TOML requires; save it as UTF-8";
+            return Err(invalid(reason.to_owned()));
+        };
+        parse_with_defaults(&text, defaults).map_err(|error| invalid(error.to_string()))
     }
 
     /// The TOML files in a plugin directory that none of its modules uses, sorted by path.
@@ -85,37 +98,6 @@ impl SettingsFile {
         files.sort();
         files
     }
-}
-
-/// [`SettingsFile::read_with_run_limits`], with the run limits that apply unless the file sets them.
-///
-/// # Errors
-/// The same.
-pub fn read_with_defaults(
-    file: &SettingsFile,
-    defaults: RunLimits,
-) -> io::Result<(PluginSettings, RunLimits)> {
-    for other in &file.shadowed {
-        let other = other.display();
-        let used = file.path.display();
-        tracing::warn!("{other} is not used, because {used} takes precedence");
-    }
-    let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
-    let mut bytes = Vec::new();
-    std::fs::File::open(&file.path)
-        .and_then(|opened| opened.take(MAX_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|error| io::Error::other(format!("the settings cannot be read: {error}")))?;
-    if bytes.len() as u64 > MAX_BYTES {
-        let reason = format!("the settings file is too large; the limit is {MAX_BYTES} bytes");
-        return Err(invalid(reason));
-    }
-    let text = String::from_utf8(bytes).ok();
-    // UTF-16 without a byte order mark can be valid UTF-8, but is full of NULs.
-    let Some(text) = text.filter(|text| !text.contains('\0')) else {
-        let reason = "the file is not UTF-8 text, which TOML requires; save it as UTF-8";
-        return Err(invalid(reason.to_owned()));
-    };
-    parse_with_defaults(&text, defaults).map_err(|error| invalid(error.to_string()))
 }
 
 /// The project of a module at `PROJECT/target/wasm32-*/PROFILE/NAME.wasm`.

@@ -24,7 +24,6 @@ use crate::control::requested::queue;
 use crate::control::upgrade::LATER_BUILTINS;
 use crate::model::error::RuntimeError;
 use crate::model::options::{Builtin, RuntimeOptions};
-use crate::model::run_limits::RunLimits;
 
 /// Minimum time between checks for new revisions. A busy log publishes views much faster.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -47,8 +46,6 @@ pub(crate) struct DeploySource<'a> {
     pub(crate) store: Store,
     /// Built-in modules that only a revision can start.
     pub(crate) standby: &'a [Builtin],
-    /// The configured run limits of built-in plugins.
-    pub(crate) builtin_run_limits: &'a BTreeMap<String, RunLimits>,
     /// How long to wait for them at startup.
     pub(crate) bound: Duration,
     /// Whether plugins that load later will be picked up. A single pass waits for all files.
@@ -150,12 +147,11 @@ impl Sources {
             if loaded.name() != builtin.name {
                 return Err(broken(format!("its manifest names it `{}`", loaded.name())));
             }
-            let run_limits = origin.builtin_run_limits.get(&builtin.name);
-            let run_limits = run_limits.copied().unwrap_or_default();
+            let run_limits = builtin.settings.run_limits;
             run_limits
                 .check(&builtin.settings.schedule)
                 .map_err(|error| broken(error.to_string()))?;
-            builtins.push(loaded.with_run_limits(run_limits));
+            builtins.push(loaded);
         }
         let DeploySource {
             state,

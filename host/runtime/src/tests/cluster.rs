@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 use crate::plan::plan_pass;
 use crate::source::{GrantSource, LoadedPlugin, load};
 use crate::{
-    Builtin, Outcome, Parts, Plan, PlanParts, PluginSettings, Runtime, RuntimeError,
-    RuntimeOptions, Services, Status,
+    Builtin, JobSpec, Outcome, Parts, Plan, PlanParts, Runtime, RuntimeError, RuntimeOptions,
+    Services, Status,
 };
 
 pub(crate) use aedile_builtins::{CLEANER, EXPIRY, KV_TTL, KV_TTL_NEXT, SCRUB};
@@ -177,7 +177,7 @@ impl Cluster {
         let builtin = |name: &str, bytes: &[u8]| Builtin {
             name: name.to_owned(),
             bytes: bytes.into(),
-            settings: PluginSettings::default(),
+            settings: JobSpec::default(),
         };
         RuntimeOptions {
             node: node.to_owned(),
@@ -274,9 +274,9 @@ pub(crate) async fn kv_ttl() -> Arc<LoadedPlugin> {
 /// A module, loaded with the grants of its manifest.
 pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<LoadedPlugin> {
     let engine = new_engine();
-    let settings = PluginSettings {
-        config,
-        ..PluginSettings::default()
+    let settings = JobSpec {
+        config: serde_json::from_value(config).expect("an object"),
+        ..JobSpec::default()
     };
     load(
         &engine,

@@ -4,7 +4,7 @@ use aedile_state::{ObjectId, Operation};
 
 use super::cluster::{Cluster, SCRUB};
 use crate::guard::picomq::testing::World;
-use crate::{Builtin, PluginSettings, Role, Runtime, RuntimeError, Services};
+use crate::{Builtin, JobSpec, Role, Runtime, RuntimeError, Services};
 
 /// Takes the lease away within the statement that acquires it. The statement still returns
 /// the acquired row.
@@ -77,7 +77,7 @@ async fn key_writes_are_fenced_without_any_setting() {
     options.builtins = vec![Builtin {
         name: "scrub".to_owned(),
         bytes: SCRUB.into(),
-        settings: PluginSettings::default(),
+        settings: JobSpec::default(),
     }];
     let outcome = cluster.pass_with(options, cluster.store()).await;
     assert!(

@@ -19,8 +19,8 @@ fn quick(cluster: &Cluster, node: &str) -> RuntimeOptions {
         gather: Duration::from_millis(500),
     };
     for builtin in &mut options.builtins {
-        builtin.settings.schedule.interval = Some(Duration::from_millis(20));
-        builtin.settings.schedule.jitter = Some(Duration::ZERO);
+        builtin.settings.schedule.interval_ms = Some(20);
+        builtin.settings.schedule.jitter_ms = Some(0);
     }
     options
 }

@@ -6,7 +6,7 @@ use aedile_state::{Command, Operation};
 
 use super::cluster::Cluster;
 use crate::guard::picomq::testing::{NOW, World, composite_bytes};
-use crate::{Builtin, PluginSettings, ReclaimedTotals};
+use crate::{Builtin, JobSpec, ReclaimedTotals};
 
 /// The stored bytes, objects and unknown sizes.
 async fn totals(cluster: &Cluster) -> [u64; 3] {
@@ -56,7 +56,7 @@ async fn orphans_add_their_listed_size_and_a_damaged_total_blocks_nothing() {
     options.builtins.push(Builtin {
         name: "orphans".to_owned(),
         bytes: aedile_builtins::ORPHANS.into(),
-        settings: PluginSettings::default(),
+        settings: JobSpec::default(),
     });
     cluster
         .pass_with(options, cluster.store())

@@ -11,7 +11,7 @@ async fn a_revision_that_could_not_be_read_back_is_not_written() {
     let mut record = Record::new(Action::Set, ModuleRef::Embedded, "1.0.0".to_owned());
     // The deepest configuration that parses on its own.
     let config = format!(r#"{{"a":{}{}}}"#, "[".repeat(126), "]".repeat(126));
-    record.config = serde_json::from_str(&config).expect("valid JSON");
+    record.spec.config = serde_json::from_str(&config).expect("valid JSON");
     let before = log.view().index;
     let error = control::write(&log, "cleaner", 0, record)
         .await

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, LONG};
-use crate::PluginSettings;
+use crate::JobSpec;
 use crate::backend::Live;
 use crate::guard::picomq::testing::{EPOCH, NODE, World};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
@@ -35,9 +35,9 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         world.apply(Command::PutKv { key, value });
         rules.push(json!({ "streams": format!("/tenant-{number}/"), "max-age": "1h" }));
     }
-    let settings = PluginSettings {
-        config: json!({ "rules": rules }),
-        ..PluginSettings::default()
+    let settings = JobSpec {
+        config: serde_json::from_value(json!({ "rules": rules })).expect("an object"),
+        ..JobSpec::default()
     };
     let module = aedile_builtins::RETENTION.into();
     let loaded = load(

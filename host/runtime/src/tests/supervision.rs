@@ -30,10 +30,11 @@ async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
     let mut options = cluster.options("a");
     // An interval that no test waits for: only `more` can drain the rest.
     for builtin in &mut options.builtins {
-        builtin.settings.schedule.interval = Some(Duration::from_secs(3600));
-        builtin.settings.schedule.jitter = Some(Duration::ZERO);
+        builtin.settings.schedule.interval_ms = Some(3_600_000);
+        builtin.settings.schedule.jitter_ms = Some(0);
     }
-    options.builtins[0].settings.config = serde_json::json!({ "objects-per-tick": 300 });
+    options.builtins[0].settings.config =
+        serde_json::from_value(serde_json::json!({ "objects-per-tick": 300 })).expect("an object");
     let first = Runtime::start(options, cluster.parts("a").await, Services::default())
         .await
         .expect("it starts");

@@ -160,7 +160,7 @@ async fn measure_runs(
     measured.plugin.clone_from(&plugin.manifest().name);
     measured.version = plugin.manifest().version.to_string();
     measured.digest = plugin.digest().to_owned();
-    let limits = &subject.settings.limits;
+    let limits = subject.settings.limits.applied();
     let share = |what: &str, unit: &str, used: f64, limit: Option<f64>| Share {
         what: what.to_owned(),
         unit: unit.to_owned(),

@@ -40,7 +40,7 @@ use crate::model::not_exercised::DataSource;
 use crate::model::orphan::OrphanOptions;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 
 pub use journal::{Boundary, Sent, Stop};
 pub use measure::{MeasureError, Measured, Share, measure_scenario};
@@ -78,7 +78,7 @@ pub struct Subject {
     /// The module.
     pub bytes: Arc<[u8]>,
     /// Configuration, prefixes and limits.
-    pub settings: PluginSettings,
+    pub settings: JobSpec,
     /// Whether to grant everything the manifest requests, regardless of the settings.
     pub grant_wanted: bool,
 }

@@ -82,7 +82,7 @@ async fn measure(
             source: None,
         });
         let mut record = Record::new(Action::Deploy, module, "0.1.0".to_owned());
-        record.grants.push("commands.put-kv".to_owned());
+        record.spec.grants.push("commands.put-kv".to_owned());
         let record = record.by(Action::Deploy, "bench", "");
         match control::write(&log, NAME, previous, record).await? {
             WriteOutcome::Written { number } => previous = number,

@@ -63,7 +63,7 @@ async fn measure(context: &Context, kind: Kind, on: &str) -> anyhow::Result<[Mea
     let log = operator.log();
     let module = Module::of(NAME, "0.1.0", &["run.input"], ECHO);
     operator
-        .deploy(&module, |record| record.schedule.on_demand = true)
+        .deploy(&module, |record| record.spec.schedule.on_demand = true)
         .await;
     // The first run also marks the revision as healthy, which the second waits for.
     for _ in 0..2 {
@@ -137,8 +137,8 @@ async fn schedule_beside_requests(
     let log = operator.log();
     let window = INTERVAL * u32::try_from(context.size(20, 5, 2))?;
     let deploy = operator.deploy(module, |record| {
-        record.schedule.on_demand = false;
-        record.schedule.interval_ms = Some(INTERVAL.as_millis() as u64);
+        record.spec.schedule.on_demand = false;
+        record.spec.schedule.interval_ms = Some(INTERVAL.as_millis() as u64);
     });
     deploy.await;
     // A request waits for the new revision.

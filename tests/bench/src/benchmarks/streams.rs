@@ -93,7 +93,8 @@ impl Cluster {
             let rule =
                 |number| json!({ "streams": format!("/tenant-{number}/"), "max-bytes": "1GiB" });
             let rules: Vec<_> = (0..self.streams / STREAMS_PER_RULE).map(rule).collect();
-            builtins[0].settings.config = json!({ "rules": rules });
+            builtins[0].settings.config =
+                serde_json::from_value(json!({ "rules": rules })).expect("an object");
         }
         let parts = Parts {
             engine: engine.clone(),

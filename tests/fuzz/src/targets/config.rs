@@ -19,7 +19,7 @@ pub(crate) fn run(input: &[u8]) {
         assert!(reported.starts_with("aedile.toml:"), "{reported}");
     }
     match parse_settings(text) {
-        Ok(settings) => assert!(settings.limits.validate().is_ok()),
+        Ok(settings) => assert!(settings.limits.check().is_ok()),
         Err(error) => assert!(!error.to_string().is_empty()),
     }
 }

@@ -45,11 +45,11 @@ fn revision_holds(state: &mut State, record: &Record) {
     assert_eq!(&again.expect("what was written is read").record, record);
     assert_eq!(control::history(state, PLUGIN).len(), 2);
     let _ = control::before(state, PLUGIN, 2);
-    match record.settings() {
+    match record.checked_spec() {
         Ok(settings) => {
-            let interval = settings.schedule.interval.unwrap_or_default();
+            let interval = settings.schedule.interval().unwrap_or_default();
             assert!(interval <= super::schedule::LONGEST);
-            assert!(settings.limits.validate().is_ok());
+            assert!(settings.limits.check().is_ok());
             let prefixes = &settings.kv_prefixes;
             assert!(
                 prefixes

@@ -21,7 +21,7 @@ pub(crate) fn run(input: &[u8]) {
     let both = format!("[schedule]\ninterval = {quoted}\njitter = {quoted}");
     if let Ok(settings) = parse_settings(&both) {
         let schedule = settings.schedule;
-        assert!(schedule.interval.max(schedule.jitter) <= Some(LONGEST));
+        assert!(schedule.interval().max(schedule.jitter()) <= Some(LONGEST));
     }
 }
 

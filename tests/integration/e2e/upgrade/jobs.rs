@@ -63,7 +63,7 @@ impl Fixture {
             let command = format!("plugin history {job}");
             let mut history = self.recorded(&command);
             let stored = control::history(&state, job).into_iter().rev();
-            let stored = stored.map(|revision| Value::from(revision.unwrap().record.config));
+            let stored = stored.map(|revision| Value::from(revision.unwrap().record.spec.config));
             let recorded = history["revisions"].as_array().unwrap().iter();
             let recorded = recorded.map(|revision| revision["config"].clone());
             assert_eq!(Vec::from_iter(stored), Vec::from_iter(recorded), "{job}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::{Builtin, PluginSettings};
+use aedile_runtime::{Builtin, JobSpec};
 use serde_json::{Value, json};
 
 use super::{Plugin, modules};
@@ -31,9 +31,10 @@ impl Setup {
     pub(crate) fn builtins(&self) -> Vec<Builtin> {
         let mut builtins = aedile_builtins::configured(|name, settings| {
             settings.enabled = self.enabled.iter().any(|plugin| plugin.name() == name);
-            settings.schedule.interval = Some(Duration::from_secs(10));
+            settings.schedule.interval_ms = Some(10_000);
             if name == Plugin::KvTtl.name() {
-                settings.config = config(Plugin::KvTtl, 0);
+                settings.config =
+                    serde_json::from_value(config(Plugin::KvTtl, 0)).expect("an object");
             }
         });
         builtins.retain(|builtin| Plugin::named(&builtin.name).is_some());
@@ -55,9 +56,9 @@ impl Setup {
         Builtin {
             name: Plugin::Builtin.name().to_owned(),
             bytes: modules()[&(Plugin::Builtin, 0)][..].into(),
-            settings: PluginSettings {
+            settings: JobSpec {
                 enabled: self.enabled.contains(&Plugin::Builtin),
-                ..PluginSettings::default()
+                ..JobSpec::default()
             },
         }
     }

@@ -381,9 +381,9 @@ impl Sim {
             source: None,
         });
         let mut record = Record::new(Action::Deploy, stored, module.version.clone());
-        record.grants.extend(module.grants.iter().cloned());
-        record.grants.sort();
-        record.grants.dedup();
+        record.spec.grants.extend(module.grants.iter().cloned());
+        record.spec.grants.sort();
+        record.spec.grants.dedup();
         change(&mut record);
         self.write(&module.name, record.by(Action::Deploy, OPERATOR, "a test"))
     }
@@ -408,7 +408,7 @@ impl Sim {
             name.to_owned(),
             self.newest(name).map_or(0, |revision| revision.number),
         );
-        if let Some(lease) = record.lease.clone() {
+        if let Some(lease) = record.spec.lease.clone() {
             self.0
                 .shared
                 .lock()

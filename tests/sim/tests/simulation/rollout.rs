@@ -137,7 +137,7 @@ fn builtin_plugin_can_be_replaced_and_reset() {
     assert_eq!(sim.stored(&ids), ids[2..]);
 
     sim.deploy(&Module::trapping("cleaner", "9.0.0"), |record| {
-        record.grants.clone_from(&newer.grants);
+        record.spec.grants.clone_from(&newer.grants);
     });
     sim.wait_for_plugin("cleaner", |plugin| {
         plugin.rolled_back_from.is_some() && plugin.digest == newer.digest()
@@ -169,21 +169,21 @@ fn revision_waits_for_its_grants() {
         missing == &[grant] && *command == format!("aedile plugin grant noter {grant}")
     };
     sim.deploy(&greedy, |record| {
-        record.grants.retain(|grant| grant != grants[1])
+        record.spec.grants.retain(|grant| grant != grants[1])
     });
     sim.wait_for_plugin("noter", |plugin| {
         lacks(plugin, grants[1]) && plugin.digest == modest.digest()
     });
 
     sim.revise("noter", Action::Grant, |record| {
-        record.grants.push(grants[1].to_owned())
+        record.spec.grants.push(grants[1].to_owned())
     });
     sim.wait_for_key(&key("noter", "greedy"));
     sim.wait_for_module(&greedy);
 
     // The older version needs this grant too, so it must not come back.
     sim.revise("noter", Action::Revoke, |record| {
-        record.grants.retain(|grant| grant != grants[0])
+        record.spec.grants.retain(|grant| grant != grants[0])
     });
     sim.wait_for_plugin("noter", |plugin| {
         lacks(plugin, grants[0]) && plugin.state == PluginState::Absent
@@ -284,9 +284,11 @@ fn wapc_rs_50_deploy_replaces_the_running_version() {
     sim.wait_for_key(&key("noter", "fourth"));
     sim.wait_for_module(&fourth);
 
-    sim.revise("noter", Action::Disable, |record| record.enabled = false);
+    sim.revise("noter", Action::Disable, |record| {
+        record.spec.enabled = false
+    });
     sim.wait_for_plugin("noter", |plugin| plugin.state == PluginState::Disabled);
-    sim.revise("noter", Action::Enable, |record| record.enabled = true);
+    sim.revise("noter", Action::Enable, |record| record.spec.enabled = true);
     sim.wait_for_plugin("noter", |plugin| plugin.state != PluginState::Disabled);
     sim.revise("noter", Action::Remove, |record| record.removed = true);
     sim.wait_until("no node has it", |sim| sim.plugin("noter").is_empty());
@@ -324,12 +326,12 @@ fn a_failed_canary_is_rolled_back_after_a_removal_or_a_disable() {
         let mut sim = Sim::start(sole_cleaner());
         sim.deploy(&broken, |record| {
             record.module = ModuleRef::Embedded;
-            record.grants = Vec::new();
-            record.enabled = false;
+            record.spec.grants = Vec::new();
+            record.spec.enabled = false;
         });
         sim.revise("cleaner", action, |record| {
             record.removed = action == Action::Remove;
-            record.fenced = true;
+            record.spec.fenced = true;
         });
         let canary = sim.deploy(&broken, |record| record.canary = 3);
         sim.wait_until("the canary is rolled back", |sim| {

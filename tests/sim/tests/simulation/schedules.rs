@@ -15,7 +15,7 @@ fn ticks(sim: &Sim) -> u64 {
 fn on_demand() -> Sim {
     let mut sim = cluster();
     let module = Module::noter("noter", "0.1.0", "asked", "1");
-    sim.deploy(&module, |record| record.schedule.on_demand = true);
+    sim.deploy(&module, |record| record.spec.schedule.on_demand = true);
     let plugins = sim.wait_for_module(&module);
     assert!(plugins.iter().all(|plugin| plugin.schedule == "on demand"));
     sim.advance(secs(10));
@@ -57,8 +57,8 @@ fn request_survives_the_leader() {
 fn cron_schedule_ticks_once_per_time() {
     let mut sim = on_demand();
     sim.revise("noter", Action::Set, |record| {
-        record.schedule.on_demand = false;
-        record.schedule.cron = Some("* * * * * *".to_owned());
+        record.spec.schedule.on_demand = false;
+        record.spec.schedule.cron = Some("* * * * * *".to_owned());
     });
     sim.wait_for_key("aedile/plugin-cron/noter");
     sim.wait_for_plugin("noter", |plugin| plugin.schedule.starts_with("cron"));
@@ -94,7 +94,7 @@ fn long_intervals_survive_a_leader_crash() {
     for name in ["daily", "overdue", "future"] {
         let module = Module::noter(name, "1.0.0", "ran", "1");
         sim.deploy(&module, |record| {
-            record.schedule.interval_ms = Some(DAY_MS as u64)
+            record.spec.schedule.interval_ms = Some(DAY_MS as u64)
         });
         sim.wait_for_key(&record(name));
     }
@@ -137,8 +137,8 @@ fn more_is_honoured_without_a_busy_loop() {
         );
         let (mut sim, module) = (cluster(), Module::of("noter", "0.1.0", &[], &tick));
         sim.deploy(&module, |record| {
-            record.schedule.on_demand = on_demand;
-            record.schedule.interval_ms = (!on_demand).then_some(3_600_000);
+            record.spec.schedule.on_demand = on_demand;
+            record.spec.schedule.interval_ms = (!on_demand).then_some(3_600_000);
         });
         sim.wait_for_module(&module);
         if on_demand {
@@ -166,7 +166,7 @@ fn input_reaches_every_tick_of_its_run_across_a_failover() {
         cluster(),
         Module::of("noter", "0.1.0", &["run.input", "state"], source),
     );
-    sim.deploy(&module, |record| record.schedule.on_demand = true);
+    sim.deploy(&module, |record| record.spec.schedule.on_demand = true);
     sim.wait_for_module(&module);
     sim.propose(vec![Command::PutKv {
         key: "aedile/kv/noter/go".to_owned(),
@@ -222,16 +222,16 @@ fn only_a_new_schedule_cancels_a_run_that_is_due() {
         let mut sim = on_demand();
         let cron = daily(&sim, 30);
         sim.revise("noter", Action::Set, |record| {
-            (record.schedule.on_demand, record.schedule.cron) = (false, cron)
+            (record.spec.schedule.on_demand, record.spec.schedule.cron) = (false, cron)
         });
         sim.wait_for_key("aedile/plugin-cron-schedule/noter");
         (0..3).for_each(|node| sim.crash(node));
         sim.advance(secs(60));
         let cron = daily(&sim, -10);
         sim.revise("noter", Action::Set, |record| {
-            record.config.insert("fixed".to_owned(), true.into());
+            record.spec.config.insert("fixed".to_owned(), true.into());
             if moved {
-                record.schedule.cron = cron;
+                record.spec.schedule.cron = cron;
             }
         });
         (0..3).for_each(|node| sim.boot(node));
@@ -251,7 +251,7 @@ fn an_idempotent_destructive_plugin_ticks_as_soon_as_the_dialect_is_verified() {
         "sweeper", "1.0.0", &grants, &code,
     );
     sim.deploy(&module, |record| {
-        record.schedule.interval_ms = Some(3_600_000)
+        record.spec.schedule.interval_ms = Some(3_600_000)
     });
     let key = crate::key("sweeper", "ran");
     sim.wait_for_key(&key);

@@ -87,8 +87,8 @@ fn named_leases_of_a_killed_node_are_spread() {
     (1..3).for_each(|node| sim.crash(node));
     for name in (0..LEASES).map(|number| format!("p{number}")) {
         sim.deploy(&Module::noter(&name, "0.1.0", "key", "1"), |record| {
-            record.lease = Some(name.clone());
-            record.schedule.interval_ms = Some(3_600_000);
+            record.spec.lease = Some(name.clone());
+            record.spec.schedule.interval_ms = Some(3_600_000);
         });
         sim.wait_for_key(&key(&name, "key"));
     }

@@ -55,8 +55,7 @@ pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> an
         ),
     });
     if let Some(schema) = &manifest.config_schema {
-        let empty = serde_json::Map::new();
-        let values = subject.settings.config.as_object().unwrap_or(&empty);
+        let values = &subject.settings.config;
         let fits = schema::check(schema, values);
         all.push(CheckResult {
             what: "schema",

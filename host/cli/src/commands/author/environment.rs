@@ -10,7 +10,7 @@ use aedile_log::{MetaUrl, Reader, View};
 use aedile_ops::with_reader;
 use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
 use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{OrphanOptions, PluginSettings};
+use aedile_runtime::{JobSpec, OrphanOptions, RunLimits};
 use aedile_storage::{Store, StoreOptions};
 use anyhow::Context as _;
 use clap::ArgMatches;
@@ -73,9 +73,12 @@ pub(super) fn plugin_from(
         .with_context(|| format!("{} is refused", file.display()))?;
     settings_file::warn_if_overlooked(config, file, &inspection.manifest.name);
     let found = settings_file::find(config, file);
-    let read = found.as_ref().map(settings_file::read).transpose()?;
-    // These commands follow no schedule.
-    let (mut settings, _run_limits) = read.unwrap_or_default();
+    let read = found
+        .as_ref()
+        .map(|file| settings_file::read(file, RunLimits::default()))
+        .transpose()?;
+
+    let mut settings = read.unwrap_or_default();
     let settings_file = found.map(|file| file.path.display().to_string());
     let granted = flags(config, leaf, &mut settings)?;
     Ok(Plugin {
@@ -91,30 +94,19 @@ pub(super) fn plugin_from(
 }
 
 /// Applies the configuration, limit and grant flags. Returns whether they added a grant.
-fn flags(
-    config: &Config,
-    leaf: &ArgMatches,
-    settings: &mut PluginSettings,
-) -> anyhow::Result<bool> {
+fn flags(config: &Config, leaf: &ArgMatches, settings: &mut JobSpec) -> anyhow::Result<bool> {
     let mut given = flags::plugin_settings(config, leaf)?;
     if let Some(values) = given.config.take() {
-        settings.config = values.into();
+        settings.config = values;
     }
-    let mut limits = LimitChanges::default();
     given
-        .apply_limits(&mut limits)
+        .apply_limits(&mut settings.limits)
         .map_err(flags::locate(config))?;
-    settings.limits = limits.over(settings.limits.clone())?;
-    let mut record = Record::new(Action::Deploy, ModuleRef::Embedded, String::new());
-    record.grants = std::mem::take(&mut settings.grants);
-    let before = record.grants.len();
+    let before = settings.grants.len();
     flags::grants(leaf)?
-        .add_to(&mut record)
+        .add_to(settings)
         .map_err(flags::locate(config))?;
-    let granted = record.grants.len() > before;
-    settings.grants = record.grants;
-    settings.kv_prefixes.extend(record.kv_prefixes);
-    Ok(granted)
+    Ok(settings.grants.len() > before)
 }
 
 /// The line that says where a plugin's settings came from.

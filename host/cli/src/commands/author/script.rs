@@ -7,7 +7,7 @@
 use aedile_engine::{Engine, Grants};
 use anyhow::{Context as _, bail};
 use clap::ArgMatches;
-use serde_json::json;
+use serde_json::{Map, json};
 
 use super::environment::{self, Plugin};
 use crate::commands;
@@ -39,9 +39,15 @@ impl Loader {
         let mut plugin =
             environment::plugin_from(config, leaf, engine, &script.module, bytes.clone())?;
         let settings = &mut plugin.subject.settings;
-        settings.config = json!({"source": script.source, "config": settings.config.to_string()});
+        settings.config = Map::from_iter([
+            ("source".to_owned(), json!(script.source)),
+            (
+                "config".to_owned(),
+                json!(settings.config_value().to_string()),
+            ),
+        ]);
         let limit = MAX_BYTES.min(settings.limits.host_call_bytes);
-        if settings.config.to_string().len() > limit {
+        if settings.config_value().to_string().len() > limit {
             let reason = format!("the source and its configuration exceed {limit} bytes");
             return Ok(Loaded::NeedsFullBuild { reason });
         }

@@ -1,6 +1,6 @@
 //! `aedile plugin diff`: compares two revisions.
 
-use aedile_ops::VersionSettings;
+use aedile_ops::differences;
 use aedile_ops::{Difference, format};
 use aedile_runtime::control::{self, Revision, unreadable};
 use aedile_state::State;
@@ -34,9 +34,7 @@ pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         number => Some(find(state, name, number, newest)?),
     };
     let other = find(state, name, other, newest)?;
-    let settings_of =
-        |revision: &Revision| VersionSettings::of(state, name, revision.clone(), None);
-    let changes = settings_of(&other).differences_from(one.as_ref().map(settings_of).as_ref());
+    let changes = differences(one.as_ref().map(|one| &one.record), Some(&other.record));
     if config.switch(settings::JSON)? {
         output::json(&json!({
             "plugin": name,

@@ -67,7 +67,6 @@ fn name(leaf: &ArgMatches) -> Result<&str, aedile_ops::Error> {
 pub(crate) fn cluster(config: &Config, change: Option<&Change>) -> anyhow::Result<Cluster> {
     let mut cluster = commands::database(config)?;
     cluster.builtins = builtins::configured_leniently(config);
-    cluster.builtin_run_limits.clone_from(&config.run_limits);
     match change {
         Some(Change::Deploy(_) | Change::Import(_)) => prepare_deploys(config, &mut cluster)?,
         Some(Change::Set(_, settings)) => {

@@ -27,7 +27,7 @@ pub(super) fn title(name: &str, record: &Record) -> String {
 
 /// A configuration on one line, with its credentials masked.
 pub(super) fn config(record: &Record) -> Value {
-    let mut config = json!(record.config);
+    let mut config = json!(record.spec.config);
     aedile_engine::credentials::mask("", &mut config);
     config
 }
@@ -60,8 +60,8 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     if let Some(file) = &report.settings_file {
         line(&format!("  settings  {file}"));
         line(&format!("  config    {}", config(record)));
-        if !record.kv_prefixes.is_empty() {
-            line(&format!("  prefixes  {}", list(&record.kv_prefixes)));
+        if !record.spec.kv_prefixes.is_empty() {
+            line(&format!("  prefixes  {}", list(&record.spec.kv_prefixes)));
         }
     }
     if report.needs_approval.is_some() {
@@ -82,7 +82,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     for note in &report.notes {
         line(&format!("  {note}"));
     }
-    let from_file = (report.settings_file.as_ref()).and(record.schedule.cron.as_deref());
+    let from_file = (report.settings_file.as_ref()).and(record.spec.schedule.cron.as_deref());
     if let Some(cron) = cron.or(from_file) {
         let runs = aedile_runtime::next_cron_runs(cron, now, 3);
         let times = list(runs.iter().map(|run| run_time(cron, *run)));
@@ -220,6 +220,7 @@ fn deployment(report: &Report) {
     let missing = missing_grants(requested, record);
     let granted = list(requested.iter().flat_map(|grant| {
         record
+            .spec
             .grants
             .iter()
             .filter(|text| text.parse() == Ok(*grant))
@@ -227,7 +228,7 @@ fn deployment(report: &Report) {
     if !granted.is_empty() {
         line(&format!("  grants    {granted}"));
     }
-    let unused = list(record.grants.iter().filter(|name| {
+    let unused = list(record.spec.grants.iter().filter(|name| {
         !DEFAULT_GRANTS.contains(&name.as_str())
             && !name.parse().is_ok_and(|grant| requested.contains(&grant))
     }));
@@ -243,7 +244,7 @@ fn deployment(report: &Report) {
         )));
         line(&format!("  to grant it: {}", grant_command(name, &missing)));
     }
-    if !record.enabled {
+    if !record.spec.enabled {
         line(&format!(
             "  disabled; to enable it: aedile plugin enable {name}"
         ));

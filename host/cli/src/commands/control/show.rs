@@ -8,7 +8,7 @@ use aedile_runtime::control::{
     self, Damaged, Membership, ModuleRef, Record, Revision, awaited_promotion, latest_number,
     state_version, why_unproven,
 };
-use aedile_runtime::{Heartbeat, PluginStatus, RunLimits, Wanted, WantedState};
+use aedile_runtime::{Heartbeat, PluginStatus, Wanted, WantedState};
 use aedile_state::State;
 use clap::ArgMatches;
 use serde_json::{Value, json};
@@ -35,12 +35,9 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
     let newest = control::latest(&view.state, name);
     let cluster = cluster(config, None)?;
     let defaults = cluster.builtin_defaults(name)?;
-    let builtin = defaults
-        .as_ref()
-        .map(|record| (record, cluster.configured_run_limits(name)));
     let PluginVersions {
         live, candidate, ..
-    } = overview.versions(name, builtin);
+    } = overview.versions(name, defaults.as_ref());
     let shown = match (&live, &candidate) {
         (Some(live), Some(_)) => (live.revision > 0).then(|| {
             let (number, record) = (live.revision, live.record.clone());
@@ -86,19 +83,7 @@ pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
         }))?;
     } else {
         commands::print_refusal(overview.refusal.as_ref());
-        let run_limits = match (&live, &candidate) {
-            (Some(live), _) => live.run_limits,
-            (None, Some(candidate)) => candidate.run_limits,
-            (None, None) => RunLimits::default(),
-        };
-        print(
-            name,
-            shown.as_ref(),
-            defaults.as_ref(),
-            run_limits,
-            local,
-            now,
-        );
+        print(name, shown.as_ref(), defaults.as_ref(), local, now);
         if let Some(group) = membership.group() {
             output::line(&format!("group     {group}"));
         }
@@ -138,7 +123,7 @@ fn entry(state: &State, name: &str, found: &Result<Revision, Damaged>) -> Value 
         Ok(revision) => {
             let mut value = json!(revision.record);
             value["revision"] = json!(revision.number);
-            let run_limits = control::run_limits(state, name, revision.number);
+            let run_limits = revision.record.spec.run_limits;
             if !run_limits.is_empty() {
                 value["run_limits"] = json!(run_limits);
             }
@@ -160,7 +145,6 @@ fn print(
     name: &str,
     newest: Option<&Result<Revision, Damaged>>,
     defaults: Option<&Record>,
-    run_limits: RunLimits,
     local: bool,
     now: i64,
 ) {
@@ -186,7 +170,7 @@ fn print(
                 return;
             }
             if local {
-                let state = if record.enabled {
+                let state = if record.spec.enabled {
                     "enabled"
                 } else {
                     "disabled"
@@ -218,10 +202,10 @@ fn print(
             }
         },
     };
-    print_settings(record, run_limits, style);
+    print_settings(record, style);
 }
 
-fn print_settings(record: &Record, run_limits: RunLimits, style: Style) {
+fn print_settings(record: &Record, style: Style) {
     if let ModuleRef::Stored(stored) = &record.module {
         output::line(&format!(
             "module    {}, {}",
@@ -234,27 +218,28 @@ fn print_settings(record: &Record, run_limits: RunLimits, style: Style) {
         let signed = stored.signature.as_ref().map_or("no", |_| "yes");
         output::line(&format!("signed    {signed}"));
     }
-    let enabled = if record.enabled {
+    let enabled = if record.spec.enabled {
         "yes".to_owned()
     } else {
         style.warn("no")
     };
     output::line(&format!("enabled   {enabled}"));
-    if record.fenced {
+    if record.spec.fenced {
         output::line("fenced    yes");
     }
-    if let Some(lease) = &record.lease {
+    if let Some(lease) = &record.spec.lease {
         output::line(&format!("lease     {lease}"));
     }
-    output::line(&format!("grants    {}", record.grants.join(", ")));
-    if !record.kv_prefixes.is_empty() {
-        output::line(&format!("keys      {}", record.kv_prefixes.join(", ")));
+    output::line(&format!("grants    {}", record.spec.grants.join(", ")));
+    if !record.spec.kv_prefixes.is_empty() {
+        output::line(&format!("keys      {}", record.spec.kv_prefixes.join(", ")));
     }
     output::line(&format!("schedule  {}", schedule(record)));
+    let run_limits = record.spec.run_limits;
     if !run_limits.is_empty() {
         output::line(&format!("runs      {run_limits}"));
     }
-    if let Ok(Value::Object(limits)) = serde_json::to_value(&record.limits) {
+    if let Ok(Value::Object(limits)) = serde_json::to_value(&record.spec.limits) {
         for (limit, value) in limits {
             output::line(&format!("limit     {limit} = {value}"));
         }
@@ -297,14 +282,14 @@ fn schedule(record: &Record) -> String {
     let time = |millis: u64| {
         humantime::format_duration(std::time::Duration::from_millis(millis)).to_string()
     };
-    let schedule = &record.schedule;
+    let schedule = &record.spec.schedule;
     let mut text = match (schedule.interval_ms, &schedule.cron, schedule.on_demand) {
         (Some(interval), ..) => format!("every {}", time(interval)),
         (_, Some(cron), _) => format!("at {}", aedile_runtime::describe_cron(cron)),
         (_, _, true) => "on demand".to_owned(),
         _ => "manifest default".to_owned(),
     };
-    let is_interval = schedule.cron.is_none() && !schedule.on_demand;
+    let is_interval = schedule.is_interval();
     if let Some(jitter) = schedule.jitter_ms.filter(|_| is_interval) {
         text.push_str(&format!(", with up to {} of jitter", time(jitter)));
     }
@@ -461,7 +446,7 @@ fn digest(record: &Record) -> String {
 fn desired_state(latest: &Record, versions: &PluginVersions) -> String {
     match (&versions.candidate, &versions.live) {
         _ if latest.removed => "removed".to_owned(),
-        _ if !latest.enabled => "disabled".to_owned(),
+        _ if !latest.spec.enabled => "disabled".to_owned(),
         (None, _) => "enabled".to_owned(),
         (Some(_), None) => "candidate".to_owned(),
         (Some(_), Some(live)) if live.revision == 0 => {
@@ -483,10 +468,7 @@ pub(crate) fn deployed(
         .filter_map(|name| {
             let newest = control::latest(state, &name)?;
             let builtin = cluster.builtin_defaults(&name).unwrap_or_default();
-            let builtin = builtin
-                .as_ref()
-                .map(|record| (record, cluster.configured_run_limits(&name)));
-            let versions = overview.versions(&name, builtin);
+            let versions = overview.versions(&name, builtin.as_ref());
             Some((name, newest, versions))
         })
         .collect();

@@ -323,7 +323,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
             _ => superseded = true,
         }
     }
-    let ticks = report.record.enabled && !report.record.removed && !report.stops_plugin;
+    let ticks = report.record.spec.enabled && !report.record.removed && !report.stops_plugin;
     // A built-in module without a revision has no probation.
     let is_healthy = |number| number == 0 || control::is_healthy(state, name, number);
     if !ticks || is_healthy(first) || is_healthy(course.carrier) {
@@ -347,7 +347,7 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
 fn undoes(rollback: &Record, change: &Record) -> bool {
     match change.action {
         Action::Revoke => false,
-        Action::Disable | Action::Enable => rollback.enabled != change.enabled,
+        Action::Disable | Action::Enable => rollback.spec.enabled != change.spec.enabled,
         _ => true,
     }
 }
@@ -477,7 +477,7 @@ fn assess(course: &Course, report: &Report, poll: &Poll<'_>) -> (Rollout, bool) 
     let (mut verdict, number, goal) = (course.verdict.clone(), course.carrier, Goal::of(report));
     let mut nodes = Vec::new();
     let mut pending = false;
-    let needs_live_version = report.record.enabled && report.record.action != Action::Revoke;
+    let needs_live_version = report.record.spec.enabled && report.record.action != Action::Revoke;
     // No heartbeat has failed items, or the error of a former leader.
     let stored_failure = facts.failure(&report.plugin).filter(|(attempt, _)| {
         attempt.revision == Some(course.subject(report)) && !report.only_withdraws()

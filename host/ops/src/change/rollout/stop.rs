@@ -80,7 +80,7 @@ fn is_stop(report: &Report) -> bool {
         .iter()
         .any(|change| change.key == "enabled");
     matches!(report.record.action, Action::Disable | Action::Remove)
-        || (has_switched && report.had_live_version && !report.record.enabled)
+        || (has_switched && report.had_live_version && !report.record.spec.enabled)
 }
 
 /// If a change has disabled or removed a job, waits up to `timeout` until none of its ticks is running.

@@ -22,7 +22,6 @@ use super::{JobEntry, JobsFile};
 use crate::change::decisions::{History, permissions};
 use crate::change::file_settings;
 use crate::change::module::{Location, job_module, origin};
-use crate::change::version_settings::VersionSettings;
 use crate::connection::with_reader;
 use crate::{Cluster, Error, check_name, format};
 
@@ -226,19 +225,18 @@ impl<'a> Exporter<'a> {
         let live = versions
             .live
             .ok_or_else(|| without_entry("it has only a candidate"))?;
-        let live = VersionSettings::of(self.state, name, live, None);
-        let requested = self.requested(name, &live.record);
-        let (location, module) = match &live.record.module {
+        let live = live.record;
+        let requested = self.requested(name, &live);
+        let (location, module) = match &live.module {
             ModuleRef::Embedded => (Location::Binary, None),
             ModuleRef::Stored(stored) => (Location::Store, Some(source_of(stored))),
         };
         let entry = Entry {
             name,
             module,
-            record: &live.record,
-            run_limits: live.run_limits,
+            record: &live,
             default_run_limits: location.default_run_limits(name),
-            grants: listed_grants(&live.record, location, &requested),
+            grants: listed_grants(&live, location, &requested),
         }
         .text();
         match self.verify(&entry, &live, &requested) {
@@ -270,10 +268,10 @@ impl<'a> Exporter<'a> {
     fn verify(
         &self,
         text: &str,
-        live: &VersionSettings,
+        live: &Record,
         requested: &[Grant],
     ) -> Result<Vec<String>, String> {
-        if let ModuleRef::Stored(stored) = &live.record.module
+        if let ModuleRef::Stored(stored) = &live.module
             && !source_of(stored).starts_with("oci://")
         {
             return Err(format!(
@@ -286,9 +284,9 @@ impl<'a> Exporter<'a> {
             plugin: &entry.name,
             listed: &grants::listed(&entry, requested),
             offered: &[],
-            held: &permissions(&live.record.grants, &live.record.kv_prefixes),
+            held: &permissions(&live.spec.grants, &live.spec.kv_prefixes),
             requested,
-            requested_before: requested_grants(self.state, &entry.name, &live.record).as_deref(),
+            requested_before: requested_grants(self.state, &entry.name, &live).as_deref(),
             history: &History::read(self.state, &entry.name),
         }
         .decide();
@@ -319,14 +317,14 @@ fn listed_grants(record: &Record, location: Location, requested: &[Grant]) -> Op
         let is_requested = requested.iter().any(|own| own.to_string() == *grant);
         DEFAULT_GRANTS.contains(&grant.as_str()) || (location == Location::Binary && is_requested)
     };
-    let holds = |grant: &&str| record.grants.iter().any(|held| held == grant);
-    let mut listed = record.grants.clone();
+    let holds = |grant: &&str| record.spec.grants.iter().any(|held| held == grant);
+    let mut listed = record.spec.grants.clone();
     listed.retain(|grant| !is_implied(grant));
     (!listed.is_empty() || !DEFAULT_GRANTS.iter().all(holds)).then_some(listed)
 }
 
 /// Parses an entry, and checks that it has the settings of `live`.
-fn read_back(text: &str, live: &VersionSettings) -> Result<JobEntry, String> {
+fn read_back(text: &str, live: &Record) -> Result<JobEntry, String> {
     const BEYOND_TOML: &str = "TOML cannot hold one of its values, such as a null or a huge number";
     let parsed = JobsFile::parse(text.as_bytes()).map_err(|mistakes| match &mistakes[..] {
         [mistake] if mistake.plugin.is_some() => mistake.message.clone(),
@@ -336,7 +334,7 @@ fn read_back(text: &str, live: &VersionSettings) -> Result<JobEntry, String> {
     let mut applied = live.clone();
     entry
         .file_settings()
-        .replace_settings(&entry.name, &mut applied)?;
+        .replace_settings(&entry.name, &mut applied.spec)?;
     if applied.same_setting(live) {
         Ok(entry)
     } else {

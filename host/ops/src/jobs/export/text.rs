@@ -15,7 +15,6 @@ pub(super) struct Entry<'a> {
     pub(super) name: &'a str,
     pub(super) module: Option<&'a str>,
     pub(super) record: &'a Record,
-    pub(super) run_limits: RunLimits,
     /// Those of an entry that sets none.
     pub(super) default_run_limits: RunLimits,
     /// `None` if the entry gets the right ones without the key.
@@ -30,17 +29,17 @@ impl Entry<'_> {
         let keys = [
             ("name", json!(self.name)),
             ("module", json!(self.module)),
-            ("enabled", json!((!record.enabled).then_some(false))),
+            ("enabled", json!((!record.spec.enabled).then_some(false))),
             (
                 "idempotent",
-                json!(self.run_limits.idempotent.then_some(true)),
+                json!(self.record.spec.run_limits.idempotent.then_some(true)),
             ),
-            ("fenced", json!(record.fenced.then_some(true))),
-            ("lease", json!(record.lease)),
+            ("fenced", json!(record.spec.fenced.then_some(true))),
+            ("lease", json!(record.spec.lease)),
             ("grants", json!(self.grants)),
             (
                 "kv-prefixes",
-                json!(Some(&record.kv_prefixes).filter(|list| !list.is_empty())),
+                json!(Some(&record.spec.kv_prefixes).filter(|list| !list.is_empty())),
             ),
         ];
         for (name, setting) in keys.iter().filter(|(_, setting)| !setting.is_null()) {
@@ -56,12 +55,15 @@ impl Entry<'_> {
                 let _ = writeln!(text, "{name} = {}", table(pairs));
             }
         }
-        text + &config(&record.config)
+        text + &config(&record.spec.config)
     }
 
     fn schedule(&self) -> Vec<(&'static str, Value)> {
-        let schedule = &self.record.schedule;
-        let attempts = match (self.run_limits.attempts, self.default_run_limits.attempts) {
+        let schedule = &self.record.spec.schedule;
+        let attempts = match (
+            self.record.spec.run_limits.attempts,
+            self.default_run_limits.attempts,
+        ) {
             (Some(count), _) => json!(count),
             (None, Some(_)) if !schedule.on_demand => json!("none"),
             (None, _) => Value::Null,
@@ -72,12 +74,15 @@ impl Entry<'_> {
             ("on-demand", json!(schedule.on_demand.then_some(true))),
             ("jitter", duration(schedule.jitter_ms)),
             ("attempts", attempts),
-            ("deadline", duration(self.run_limits.deadline_ms)),
+            (
+                "deadline",
+                duration(self.record.spec.run_limits.deadline_ms),
+            ),
         ]
     }
 
     fn limits(&self) -> Vec<(&'static str, Value)> {
-        let limits = &self.record.limits;
+        let limits = &self.record.spec.limits;
         vec![
             ("memory", size(limits.memory)),
             ("cpu", duration(limits.cpu_ms)),

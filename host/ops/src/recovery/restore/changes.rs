@@ -280,9 +280,9 @@ pub(super) fn removing_plugins(state: &State, builtins: &[Builtin]) -> Vec<Strin
             .chain(candidate)
             .map(|revision| revision.record);
         let removes = |grant: &String| REMOVING_GRANTS.contains(&grant.as_str());
-        if records
-            .any(|record| record.enabled && !record.removed && record.grants.iter().any(removes))
-        {
+        if records.any(|record| {
+            record.spec.enabled && !record.removed && record.spec.grants.iter().any(removes)
+        }) {
             names.insert(name.to_string());
         }
     }

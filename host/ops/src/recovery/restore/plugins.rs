@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use aedile_runtime::control;
-use aedile_runtime::control::{Versions, state_version};
+use aedile_runtime::control::{Record, Versions, state_version};
 use aedile_state::State;
 use serde::Serialize;
 
 use crate::Difference;
 use crate::change::difference::differences;
-use crate::change::version_settings::VersionSettings;
 
 /// A plugin whose deployment differs between the current state and the restored one.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -37,18 +36,17 @@ pub enum PluginChangeKind {
 }
 
 struct Deployment {
-    live: Option<VersionSettings>,
-    candidate: Option<VersionSettings>,
+    live: Option<Record>,
+    candidate: Option<Record>,
     state_version: u32,
 }
 
 impl Deployment {
     fn of(state: &State, name: &str) -> Self {
         let versions = Versions::of(state, name, None);
-        let settings = |revision| VersionSettings::of(state, name, revision, None);
         Self {
-            live: versions.live.map(settings),
-            candidate: versions.candidate.map(settings),
+            live: versions.live.map(|version| version.record),
+            candidate: versions.candidate.map(|version| version.record),
             state_version: state_version(state, name),
         }
     }

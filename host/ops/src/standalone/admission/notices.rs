@@ -88,8 +88,8 @@ fn takes_backups(state: &State, plugin: &ClusterPlugin) -> bool {
     let is_scheduled = match control::latest(state, &status.name) {
         Some(Ok(latest)) if !latest.record.removed => {
             let record = latest.record;
-            let may_write = record.grants.iter().any(|grant| grant == BACKUP_GRANT);
-            may_write && record.enabled && !record.schedule.on_demand
+            let may_write = record.spec.grants.iter().any(|grant| grant == BACKUP_GRANT);
+            may_write && record.spec.enabled && !record.spec.schedule.on_demand
         }
         _ => status.name == BACKUP_PLUGIN && plugin.waits_for.is_none(),
     };

@@ -29,7 +29,8 @@ fn revised(state: &State, words: &str, at_ms: i64) -> State {
         record.version.push_str(version);
         record.at_ms = at_ms;
         record.removed = record.action == Action::Remove;
-        record.enabled = verb == "enable" || (record.enabled && record.action != Action::Disable);
+        record.spec.enabled =
+            verb == "enable" || (record.spec.enabled && record.action != Action::Disable);
         let mut value = serde_json::json!(record);
         value["v"] = 1.into();
         let key = revision_key("job", control::latest_number(&state, "job") + 1);

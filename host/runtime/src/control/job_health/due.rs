@@ -47,15 +47,16 @@ impl Facts {
         let rests = Repetition::of_live(state, name).is_some_and(|live| !live.is_harmless());
         let rests_since = last_run_time(state, name).filter(|_| rests);
         let record = |number| Some(revision(state, name, number)?.ok()?.record);
-        let mut in_force = record(known).map(|record| record.schedule);
+        let mut in_force = record(known).map(|record| record.spec.schedule);
         for later in (known.max(latest.saturating_sub(DEPTH)) + 1..=latest).filter_map(record) {
             let is_canary = later.canary > 0;
-            let is_unchanged = in_force.as_ref() == Some(&later.schedule) && self.due.is_some();
-            if !later.enabled || later.removed {
+            let is_unchanged =
+                in_force.as_ref() == Some(&later.spec.schedule) && self.due.is_some();
+            if !later.spec.enabled || later.removed {
                 (self.due, self.waiting, self.paused) = (None, None, None);
             } else if !is_canary && !is_unchanged {
                 self.due = first_run(&later, last_run, rests_since);
-                in_force = Some(later.schedule);
+                in_force = Some(later.spec.schedule);
             }
         }
         self.revision = Some(latest);
@@ -71,7 +72,7 @@ fn first_run(record: &Record, last_run: Option<i64>, rests_since: Option<i64>) -
         interval_ms,
         jitter_ms,
         on_demand,
-    } = &record.schedule;
+    } = &record.spec.schedule;
     let last_run = last_run.filter(|time| *time >= record.at_ms);
     match (cron, last_run.max(rests_since)) {
         _ if *on_demand => None,
@@ -111,10 +112,12 @@ pub fn unrecorded_run_time(state: &State, name: &str) -> Option<i64> {
     let loss = losses::of_scheduled_runs(state).max()?.0;
     let records = records(state, name, latest_number(state, name));
     let mut before = records.skip_while(|record| record.at_ms > loss || !is_in_force(record));
-    let mut live = before.next().filter(|live| live.enabled && !live.removed)?;
-    let first = since_set(before, live.schedule.cron.as_deref()).last();
+    let mut live = before
+        .next()
+        .filter(|live| live.spec.enabled && !live.removed)?;
+    let first = since_set(before, live.spec.schedule.cron.as_deref()).last();
     live.at_ms = first.map_or(live.at_ms, |first| first.at_ms);
-    live.schedule.jitter_ms = None;
+    live.spec.schedule.jitter_ms = None;
     let last_run = last_recorded_run(state, name);
     let due = first_run(&live, last_run, last_run_time(state, name))?;
     (due <= loss).then_some(loss)

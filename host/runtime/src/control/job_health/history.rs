@@ -72,7 +72,8 @@ fn counts_requests(state: &State, name: &str) -> bool {
         .and_then(Result::ok)
         .map(|latest| latest.record);
     record.is_some_and(|record| {
-        record.schedule.on_demand || !record.grants.contains(&Grant::RUN_INPUT.to_string())
+        record.spec.schedule.on_demand
+            || !record.spec.grants.contains(&Grant::RUN_INPUT.to_string())
     })
 }
 

@@ -188,7 +188,7 @@ impl Sources<'_> {
         let waits_for = self.running.and_then(|plugin| plugin.waits_for.as_ref());
         let is_off = match (&latest, self.status.map(|status| status.state)) {
             (_, Some(PluginState::Stopped)) => true,
-            (Some(record), _) => !record.enabled,
+            (Some(record), _) => !record.spec.enabled,
             // A plugin file that lacks a grant is disabled too, but not by an operator.
             (None, Some(PluginState::Disabled)) => {
                 waits_for.is_none_or(|reason| reason.kind == WaitKind::Enable)
@@ -217,7 +217,7 @@ impl Sources<'_> {
             .filter(is_current)
             .map(|status| status.schedule.clone());
         let schedule = (reported.filter(|text| !text.is_empty()))
-            .or_else(|| Some(describe(&latest?.schedule)))
+            .or_else(|| Some(describe(&latest?.spec.schedule)))
             .unwrap_or_default();
         let wait = current_wait(state, &name).map(|record| (record.at_ms, record.why));
         Some(Job {

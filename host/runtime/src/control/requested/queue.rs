@@ -437,7 +437,7 @@ impl Pending {
         let seen = revision_key(&self.plugin, self.stored.revision.unwrap_or(0));
         let removal = state
             .kv_scan(&format!("{PREFIX}{}/rev/", self.plugin), Some(&seen))
-            .filter_map(|(key, value)| read(&self.plugin, key, value).ok())
+            .filter_map(|(key, value)| read(state, &self.plugin, key, value).ok())
             .filter(|later| {
                 self.stored.revision.is_some() || later.record.at_ms >= self.stored.at_ms
             })

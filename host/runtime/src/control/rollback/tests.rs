@@ -79,7 +79,7 @@ fn rollback_skips_revisions_that_were_rolled_back() {
     history.add('c', false, |_| {});
     // Skips the second, which was rolled back, and disabled revisions.
     assert_eq!(history.of(), Some(3));
-    history.add('d', false, |record| record.enabled = false);
+    history.add('d', false, |record| record.spec.enabled = false);
     history.add('e', false, |_| {});
     assert_eq!(history.of(), Some(4));
 }
@@ -89,14 +89,14 @@ fn settings_that_have_worked_are_not_rolled_back_after_a_pause() {
     let mut history = History::default();
     history.add('a', true, |_| {});
     history.add('b', true, |_| {});
-    history.add('b', false, |record| record.enabled = false);
+    history.add('b', false, |record| record.spec.enabled = false);
     history.add('b', false, |_| {});
     assert_eq!(history.rollback_target(true), None);
 }
 
 #[test]
 fn rollback_keeps_a_schedule_that_was_set_by_itself() {
-    let hourly = |record: &mut Record| record.schedule.interval_ms = Some(3_600_000);
+    let hourly = |record: &mut Record| record.spec.schedule.interval_ms = Some(3_600_000);
     let mut history = History::default();
     history.add('a', true, |_| {});
     history.add('b', false, |_| {});
@@ -106,7 +106,7 @@ fn rollback_keeps_a_schedule_that_was_set_by_itself() {
     });
     let target = history.rollback_target(false).expect("a target");
     assert_eq!(target.of, Some(1));
-    assert_eq!(target.schedule.interval_ms, Some(3_600_000));
+    assert_eq!(target.spec.schedule.interval_ms, Some(3_600_000));
     history.add('a', false, |record| {
         *record = target.by(Action::Rollback, &format!("{AUTOMATIC_AUTHOR}node"), "why");
     });
@@ -129,9 +129,10 @@ fn only_an_operator_reconfigures_a_plugin_with_effects() {
             for (module, days) in [('a', 1), ('b', days)] {
                 history.add(module, module == 'a', |record| {
                     record
+                        .spec
                         .grants
                         .extend((module == holder).then(|| grant.to_owned()));
-                    record.config.insert("days".to_owned(), days.into());
+                    record.spec.config.insert("days".to_owned(), days.into());
                 });
             }
             let advice = withheld_rollback(&history.state, "kv");
@@ -148,8 +149,8 @@ fn only_an_operator_reconfigures_a_plugin_with_effects() {
 #[test]
 fn the_builtin_is_compared_by_its_local_configuration() {
     let keep = |days: u32, record: &mut Record| {
-        record.grants.push("commands.delete-kv".to_owned());
-        record.config.insert("days".to_owned(), days.into());
+        record.spec.grants.push("commands.delete-kv".to_owned());
+        record.spec.config.insert("days".to_owned(), days.into());
     };
     let mut local = Record::new(Action::Reset, ModuleRef::Embedded, String::new());
     keep(7, &mut local);
@@ -202,8 +203,8 @@ fn repeated_failures_each_roll_back_to_the_builtin() {
 
 #[test]
 fn rollback_never_restores_revoked_rights() {
-    let may = |record: &mut Record| record.grants.push(DELETE.to_owned());
-    let prefix = |record: &mut Record| record.kv_prefixes.push("app/".to_owned());
+    let may = |record: &mut Record| record.spec.grants.push(DELETE.to_owned());
+    let prefix = |record: &mut Record| record.spec.kv_prefixes.push("app/".to_owned());
     let revoke = |record: &mut Record| record.action = Action::Revoke;
     for more in [&may as &dyn Fn(&mut Record), &prefix] {
         let mut history = History::default();
@@ -226,7 +227,7 @@ fn rollback_never_restores_revoked_rights() {
     let mut history = History::default();
     history.add('a', false, |record| record.action = Action::Revoke);
     history.add('b', false, |_| {});
-    history.add('b', false, |record| record.enabled = false);
+    history.add('b', false, |record| record.spec.enabled = false);
     history.add('c', false, |_| {});
     assert_eq!(
         history.rollback_target(true).and_then(|record| record.of),
@@ -268,7 +269,7 @@ fn rollback_stops_at_removals_and_skips_identical_settings() {
 fn rollback_keeps_changes_that_have_had_no_tick() {
     let set = |record: &mut Record| {
         record.action = Action::Set;
-        record.config.insert("days".to_owned(), 30.into());
+        record.spec.config.insert("days".to_owned(), 30.into());
     };
     let mut history = History::default();
     history.add('a', true, |_| {});

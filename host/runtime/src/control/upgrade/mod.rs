@@ -9,7 +9,6 @@ mod zones;
 use aedile_engine::{Declarations, Grant};
 
 use super::instance::module_of;
-use super::local::Source;
 use super::{ModuleRef, Record};
 
 pub(crate) use zones::former_offset;
@@ -22,22 +21,26 @@ pub(crate) const LATER_BUILTINS: [&str; 2] = ["backup", "parts"];
 
 /// The built-in `scrub` reads composites since version 0.1.1. Without that grant, a revision
 /// from before would stop it.
-pub(super) fn grant_scrub_reads(name: &str, value: &[u8], record: &mut Record) {
-    let has = |grant: &str| record.grants.iter().any(|given| given == grant);
+pub(super) fn grant_scrub_reads(name: &str, record: &mut Record) {
+    let has = |grant: &str| record.spec.grants.iter().any(|given| given == grant);
     if name == "scrub"
         && record.module == ModuleRef::Embedded
         && has("storage.head")
         && !has("storage.read")
-        && Source::stored(value).is_none()
     {
-        record.grants.push("storage.read".to_owned());
+        record.spec.grants.push("storage.read".to_owned());
     }
 }
 
 /// Whether a module was known to be idempotent before revisions stored that.
 pub(super) fn is_idempotent(name: &str, record: &Record) -> bool {
     let module = module_of(name);
-    let grants: Vec<Grant> = record.grants.iter().flat_map(|text| text.parse()).collect();
+    let grants: Vec<Grant> = record
+        .spec
+        .grants
+        .iter()
+        .flat_map(|text| text.parse())
+        .collect();
     (record.module == ModuleRef::Embedded && IDEMPOTENT_JOBS.contains(&module))
         || Declarations::implied_by(module, &grants).idempotent
 }

@@ -1,33 +1,33 @@
-//! The run limits of a revision.
+//! The run limits of a revision that a release up to 0.1.3 has written.
 //!
-//! They are stored beside its schedule, in a field that releases up to 0.1.3 ignore. Those releases
-//! also write revisions without it, so such a revision has the limits of the one that it was
-//! derived from. An empty value clears them.
+//! Those releases ignore the field, and write revisions without it. Such a revision has the limits
+//! of the one that it was derived from.
 
 use aedile_state::State;
-use serde::Deserialize;
 
-use crate::control::{Action, Record, Revision, latest_number, revision, revision_key};
+use crate::control::stored::Annex;
+use crate::control::{Action, Record, Revision, first_number, latest_number, revision_key};
 use crate::model::run_limits::RunLimits;
 
 /// How many revisions to read in search of inherited limits.
 const DEPTH: usize = 1000;
 
-/// The run limits of revision `number`. A removal has none, nor has a revision that is missing.
-pub fn run_limits(state: &State, name: &str, number: u64) -> RunLimits {
-    origin(state, name, number).limits
+/// The limits of a revision that stores none.
+pub(in crate::control) fn inherited(state: &State, name: &str, heir: &Revision) -> RunLimits {
+    if !may_inherit(state, name, heir.number) {
+        return RunLimits::default();
+    }
+    let found = Search::new(state, name).ancestors(heir.clone());
+    found.unwrap_or_default().limits
 }
 
-/// The limits that `record` inherits as revision `number`.
-pub(in crate::control) fn inherited(
-    state: &State,
-    name: &str,
-    number: u64,
-    record: &Record,
-) -> RunLimits {
-    let record = record.clone();
-    let found = Search::new(state, name).ancestors(Revision { number, record });
-    found.unwrap_or_default().limits
+/// Whether a newer release may have written before revision `number`. That is rare, and this spares
+/// every other read the search.
+fn may_inherit(state: &State, name: &str, number: u64) -> bool {
+    let earlier = (first_number(state, name)..number).rev().take(DEPTH);
+    earlier
+        .filter_map(|number| state.kv_get(&revision_key(name, number)))
+        .any(|value| str::from_utf8(value).is_ok_and(|text| text.contains("run_limits")))
 }
 
 /// The oldest revision that must be kept, so that those from `first` on keep their limits.
@@ -76,25 +76,26 @@ impl<'a> Search<'a> {
     }
 
     fn stored(&self, number: u64) -> Option<Origin> {
-        #[derive(Deserialize)]
-        struct Stored {
-            run_limits: RunLimits,
-        }
-        let value = self.state.kv_get(&revision_key(self.name, number))?;
-        let Stored { run_limits: limits } = serde_json::from_slice(value).ok()?;
+        let limits = Annex::of(self.state, self.name, number).run_limits?;
         Some(Origin { number, limits })
     }
 
+    /// A revision without its limits.
     fn read(&mut self, number: u64) -> Option<Revision> {
         self.reads_left = self.reads_left.checked_sub(1)?;
-        revision(self.state, self.name, number)?.ok()
+        if number < first_number(self.state, self.name) {
+            return None;
+        }
+        let value = self.state.kv_get(&revision_key(self.name, number))?;
+        let record = Record::decode(value).ok()?;
+        Some(Revision { number, record })
     }
 
     /// The limits of the nearest ancestor that stores any, as far as every schedule since allows.
     fn ancestors(&mut self, mut heir: Revision) -> Option<Origin> {
         let mut schedules = Vec::new();
         while !heir.record.removed {
-            schedules.push(heir.record.schedule.settings());
+            schedules.push(heir.record.spec.schedule.clone());
             heir = self.parent(&heir)?;
             if let Some(Origin { number, limits }) = self.stored(heir.number) {
                 let limits = schedules.iter().fold(limits, RunLimits::applicable_to);

@@ -280,7 +280,7 @@ impl Service for Sql {
         let backend = &host.guards.backend;
         let is_switched_off = || {
             let latest = control::latest(&backend.latest().state, &host.plugin);
-            matches!(latest, Some(Ok(last)) if last.record.removed || !last.record.enabled)
+            matches!(latest, Some(Ok(last)) if last.record.removed || !last.record.spec.enabled)
         };
         loop {
             backend.clock().sleep(STOP_GRACE).await;

@@ -15,7 +15,7 @@ use crate::guard::{Guards, RetryPolicy};
 use crate::host::PluginHost;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 use crate::node::context::NodeContext;
 use crate::node::pass::AcquiredTerm;
 use crate::source::PluginSet;
@@ -72,13 +72,7 @@ impl Ticks {
         let backend = &self.guards().backend;
         let pinned = async { Ok((backend.fresh().await?, backend.now().await?.0)) };
         let (view, now) = pinned.await.map_err(runtime_error)?;
-        let host = PluginHost::new(
-            &self.held.tasks,
-            plugin,
-            &PluginSettings::default(),
-            view,
-            now,
-        );
+        let host = PluginHost::new(&self.held.tasks, plugin, &JobSpec::default(), view, now);
         Ok((Box::new(host), now))
     }
 

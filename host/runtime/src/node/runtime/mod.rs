@@ -224,7 +224,6 @@ async fn open(
         state: &state,
         store: parts.store.clone(),
         standby: &services.standby,
-        builtin_run_limits: &services.builtin_run_limits,
         bound: match lifetime {
             // Plugins that take longer continue loading in the background.
             Lifetime::Node => options.catch_up,

@@ -18,7 +18,7 @@ const MAX_DELAY: Duration = Duration::from_secs(300);
 /// The job's `attempts`, if they bind its requests. An idempotent job's are for its schedule.
 fn own_limit(loaded: &LoadedPlugin) -> Option<u32> {
     let binds = !loaded.is_idempotent() || matches!(loaded.timetable, Timetable::OnDemand);
-    loaded.run_limits.attempts.filter(|_| binds)
+    loaded.settings.run_limits.attempts.filter(|_| binds)
 }
 
 /// The attempts in a row without a successful tick after which a request fails.

@@ -70,7 +70,7 @@ impl RecordedSchedule {
     /// can end without a record, because the next one would then share its id.
     fn replay_anchor(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
         let is_recorded = last_run::is_always_recorded(loaded.timetable.interval()?)
-            || loaded.run_limits.can_end_run();
+            || loaded.settings.run_limits.can_end_run();
         if loaded.is_idempotent() || !is_recorded {
             return None;
         }
@@ -96,7 +96,8 @@ impl RecordedSchedule {
         let has_succeeded = (loaded.revision).is_none_or(|number| {
             is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
         });
-        if !loaded.run_limits.can_end_run() && (has_succeeded || self.health.has_no_failure().await)
+        if !loaded.settings.run_limits.can_end_run()
+            && (has_succeeded || self.health.has_no_failure().await)
         {
             probation::mark_healthy(&self.guards, loaded, ProbationVerdict::Idle).await;
         }

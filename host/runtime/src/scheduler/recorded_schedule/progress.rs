@@ -70,7 +70,7 @@ impl RecordedSchedule {
         }
         let age =
             (run.cron_time()).map_or(Duration::ZERO, |time| elapsed(time.0, self.time_at(now).0));
-        let (ending, left) = run.attempts.ending(loaded.run_limits, age)?;
+        let (ending, left) = run.attempts.ending(loaded.settings.run_limits, age)?;
         Some((ending, now + left))
     }
 
@@ -82,7 +82,7 @@ impl RecordedSchedule {
         if self.run.is_none() {
             self.run = Some(OpenRun::new(self.next_identity(loaded), state, loaded));
         }
-        if !loaded.run_limits.can_end_run() || self.is_mid_attempt {
+        if !loaded.settings.run_limits.can_end_run() || self.is_mid_attempt {
             return true;
         }
         let (before, attempt) = (self.run.clone(), nonce(clock));
@@ -147,7 +147,7 @@ impl RecordedSchedule {
     ) {
         let started = ticked.now.map(|now| without_jump(&self.guards, now));
         let attempt = self.run.as_ref().and_then(|run| run.attempt);
-        let max_delay = match loaded.run_limits.attempts {
+        let max_delay = match loaded.settings.run_limits.attempts {
             Some(_) => MAX_REQUESTED_DELAY.max(self.max_delay),
             None => self.max_delay,
         };
@@ -171,7 +171,9 @@ impl RecordedSchedule {
                     self.is_mid_attempt = event == Event::More;
                 }
             } else if event != Event::NotStarted {
-                run.attempts = run.attempts.after(Event::Interrupted, loaded.run_limits);
+                run.attempts = run
+                    .attempts
+                    .after(Event::Interrupted, loaded.settings.run_limits);
             }
             self.run = Some(run);
         }
@@ -181,7 +183,7 @@ impl RecordedSchedule {
         if change == ScheduleChange::RunCompleted {
             let is_worth_recording = (loaded.timetable.interval()).is_none_or(|interval| {
                 self.stored.is_some()
-                    || loaded.run_limits.can_end_run()
+                    || loaded.settings.run_limits.can_end_run()
                     || self.is_first_after_loss(loaded)
                     || last_run::is_worth_recording(interval, ticked)
             });

@@ -14,7 +14,7 @@ use crate::control::stand_in::NO_STAND_IN;
 use crate::control::versions::{Versions, recent};
 use crate::control::{self, Action, Record, grant_command, revision_key};
 use crate::model::report::Problem;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Canary, LoadedPlugin, timetable};
 use crate::source::shared::{Claim, SharedModules};
@@ -82,7 +82,6 @@ impl Deployment {
                 record,
                 local: control::uses_local_settings(state, name, number),
                 is_approved: recent.is_approved,
-                run_limits: control::run_limits(state, name, number),
                 load_state: LoadState::Unknown,
             }
         });
@@ -154,7 +153,6 @@ impl Deployment {
             number: entry.number,
             record: entry.record.clone().ok()?,
             local: entry.local,
-            run_limits: entry.run_limits,
         };
         match &mut entry.load_state {
             // Keep reporting the failure during the retry.
@@ -199,7 +197,7 @@ impl Deployment {
     /// whichever version is loaded. `None` if it is unreadable, or leaves that to each node.
     fn enabled(&self) -> Option<bool> {
         let record = self.entries.first()?.record.as_ref().ok()?;
-        (!record.removed).then_some(record.enabled)
+        (!record.removed).then_some(record.spec.enabled)
     }
 
     fn run(&mut self, choice: &Choice, base: Option<Arc<LoadedPlugin>>) {
@@ -227,8 +225,8 @@ impl Deployment {
             .unloadable_live()
             .filter(|_| stem.has_effects())
             .and_then(|live| {
-                let schedule = live.schedule.settings();
-                let rescheduled = PluginSettings {
+                let schedule = live.spec.schedule.clone();
+                let rescheduled = JobSpec {
                     schedule,
                     ..settings.clone()
                 };

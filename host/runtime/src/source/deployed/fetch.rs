@@ -14,8 +14,7 @@ use crate::control::instance::module_of;
 use crate::control::standalone::is_standalone_default;
 use crate::control::{ModuleRef, Record, missing_grants};
 use crate::model::options::Builtin;
-use crate::model::run_limits::RunLimits;
-use crate::model::settings::PluginSettings;
+use crate::model::spec::JobSpec;
 use crate::source::failure::{LoadFailure, Persistence};
 use crate::source::load::{LoadedPlugin, ready};
 use crate::source::shared::{Claim, SharedModules};
@@ -42,7 +41,6 @@ pub(super) struct Job {
     pub(super) record: Record,
     /// Whether the revision leaves the settings to this node's configuration.
     pub(super) local: bool,
-    pub(super) run_limits: RunLimits,
 }
 
 /// Why a revision was not loaded.
@@ -122,7 +120,6 @@ impl RevisionLoader {
             number: record.of.unwrap_or(0),
             record: record.clone(),
             local,
-            run_limits: RunLimits::default(),
         };
         match self
             .prepare(&job, claim, &mpsc::unbounded_channel().0)
@@ -150,16 +147,13 @@ impl RevisionLoader {
             record,
             ..
         } = job;
-        let (settings, run_limits) = match self.builtins.get(name) {
-            Some(builtin) if job.local => {
-                let settings = PluginSettings {
-                    enabled: record.enabled,
-                    grants: record.grants.clone(),
-                    ..builtin.settings.clone()
-                };
-                (settings, builtin.run_limits)
-            }
-            _ => (record.settings().map_err(refused)?, job.run_limits),
+        let settings = match self.builtins.get(name) {
+            Some(builtin) if job.local => JobSpec {
+                enabled: record.spec.enabled,
+                grants: record.spec.grants.clone(),
+                ..builtin.settings.clone()
+            },
+            _ => record.checked_spec().map_err(refused)?,
         };
         let origin = match record.module {
             ModuleRef::Embedded => format!("built-in, revision {number}"),
@@ -183,7 +177,6 @@ impl RevisionLoader {
         Ok(LoadedPlugin {
             name: name.clone(),
             is_builtin: record.module == ModuleRef::Embedded,
-            run_limits,
             _shared: shared,
             ..loaded
         })

@@ -8,7 +8,6 @@ use aedile_engine::Grant;
 use crate::control::stand_in::Behaviour;
 use crate::control::versions::{Listed, Versions};
 use crate::control::{ModuleRef, Record};
-use crate::model::run_limits::RunLimits;
 use crate::source::load::LoadedPlugin;
 
 /// The load state of a revision on this node.
@@ -46,7 +45,6 @@ pub(super) struct RevisionEntry {
     pub(super) record: Result<Record, String>,
     /// Whether the revision leaves the settings to this node's configuration.
     pub(super) local: bool,
-    pub(super) run_limits: RunLimits,
     pub(super) is_approved: bool,
     pub(super) load_state: LoadState,
 }
@@ -55,7 +53,7 @@ impl RevisionEntry {
     fn behaviour<'a>(&'a self, builtin: Option<&'a LoadedPlugin>) -> Option<Behaviour<'a>> {
         match builtin {
             Some(builtin) if self.local => Some(builtin.behaviour()),
-            _ => self.record.as_ref().ok().map(Behaviour::of_record),
+            _ => Some(Behaviour::of(&self.record.as_ref().ok()?.spec)),
         }
     }
 
@@ -76,7 +74,7 @@ impl RevisionEntry {
     /// The number of canary runs; 0 unless this is an active canary.
     pub(super) fn canary(&self) -> u32 {
         match &self.record {
-            Ok(record) if record.enabled && !record.removed => record.canary,
+            Ok(record) if record.spec.enabled && !record.removed => record.canary,
             _ => 0,
         }
     }

@@ -43,13 +43,12 @@ impl Rules {
             source: None,
         });
         let mut record = Record::new(Action::Deploy, module, "1.0.0".to_owned());
-        record.grants = self.wants().iter().map(ToString::to_string).collect();
+        record.spec.grants = self.wants().iter().map(ToString::to_string).collect();
         change(&mut record);
         let entry = RevisionEntry {
             number: self.entries.first().map_or(0, |newest| newest.number) + 1,
             record: Ok(record),
             local: false,
-            run_limits: crate::RunLimits::default(),
             is_approved: true,
             load_state,
         };
@@ -155,7 +154,7 @@ async fn fallback_never_restores_revoked_grants() {
     rules.ready(|_| {});
     rules.add(LoadState::NeedsApproval(Vec::new()), |record| {
         record.action = Action::Revoke;
-        record.grants = vec!["state".to_owned(), "metrics".to_owned()];
+        record.spec.grants = vec!["state".to_owned(), "metrics".to_owned()];
     });
     let choice = rules.choose(true);
     assert_eq!(choice.base, Base::Nothing, "the binary's own wants it too");

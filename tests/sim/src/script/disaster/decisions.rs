@@ -49,7 +49,7 @@ impl Scenario {
             .into_iter()
             .filter(|request| !request.state.is_final());
         Decisions {
-            plugin: latest.map(|revision| (revision.number, revision.record.enabled)),
+            plugin: latest.map(|revision| (revision.number, revision.record.spec.enabled)),
             tokens: state
                 .kv_scan(TOKENS, None)
                 .map(|(key, _)| key.to_owned())

@@ -24,7 +24,13 @@ impl Newest {
         jobs.await_idle_store();
         Self {
             kept: jobs.kept(),
-            is_enabled: jobs.sim().newest(JOB).expect("a revision").record.enabled,
+            is_enabled: jobs
+                .sim()
+                .newest(JOB)
+                .expect("a revision")
+                .record
+                .spec
+                .enabled,
         }
     }
 }

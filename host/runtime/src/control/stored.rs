@@ -1,0 +1,91 @@
+//! The stored format of a revision: its record, and what its writer knew besides.
+
+use aedile_state::State;
+use serde::{Deserialize, Serialize};
+
+use super::local::Source;
+use super::{Damage, MAX_RECORD_BYTES, Record, VERSION, revision_key};
+use crate::model::not_exercised::NotExercised;
+use crate::model::readable_fields;
+use crate::model::run_limits::RunLimits;
+
+/// What is stored beside a record. A field that is always written is absent only in the revisions of
+/// earlier releases.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Annex {
+    pub(super) settings: Option<Source>,
+    /// The grants that the module requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) requests: Option<Vec<String>>,
+    /// What a promoted canary could not exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) not_exercised: Vec<NotExercised>,
+    /// Those of the record. They are stored even if empty, because a revision without them inherits them.
+    pub(super) run_limits: Option<RunLimits>,
+    /// Whether the module's manifest says `idempotent`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) idempotent_module: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<String>,
+}
+
+impl Annex {
+    /// The annex of revision `number`; empty if that does not exist.
+    pub(super) fn of(state: &State, name: &str, number: u64) -> Self {
+        let value = state.kv_get(&revision_key(name, number));
+        value.map(Self::parse).unwrap_or_default()
+    }
+
+    /// A field that a later release writes differently does not hide the others.
+    pub(super) fn parse(value: &[u8]) -> Self {
+        serde_json::from_slice(value)
+            .unwrap_or_else(|_| readable_fields(&serde_json::from_slice(value).unwrap_or_default()))
+    }
+}
+
+/// A field may be added to version 1 only if nodes can safely ignore it; any other change needs a
+/// new version.
+#[derive(Serialize)]
+struct Stored<'a> {
+    v: u64,
+    /// The release that has written it. Those before 0.2.0 leave this out.
+    release: &'static str,
+    #[serde(flatten)]
+    annex: Annex,
+    #[serde(flatten)]
+    record: &'a Record,
+}
+
+impl Record {
+    /// Serializes the record. Fails with its size if it is too large.
+    pub(super) fn encode(&self, mut annex: Annex) -> Result<Vec<u8>, usize> {
+        annex.settings.get_or_insert_default();
+        annex.run_limits = Some(self.spec.run_limits);
+        let stored = Stored {
+            v: VERSION,
+            release: env!("CARGO_PKG_VERSION"),
+            annex,
+            record: self,
+        };
+        let bytes = serde_json::to_vec(&stored).unwrap_or_default();
+        if bytes.is_empty() || bytes.len() > MAX_RECORD_BYTES {
+            return Err(bytes.len());
+        }
+        Ok(bytes)
+    }
+
+    /// Parses a stored record without its annex, checking the format version first.
+    pub(super) fn decode(value: &[u8]) -> Result<Self, Damage> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            v: u64,
+        }
+        let unreadable = |error: serde_json::Error| Damage::Unreadable(error.to_string());
+        let Versioned { v } = serde_json::from_slice(value).map_err(unreadable)?;
+        if v != VERSION {
+            return Err(Damage::Version(v));
+        }
+        serde_json::from_slice(value).map_err(unreadable)
+    }
+}
