@@ -9,7 +9,6 @@ use crate::bindings::generated::PluginPre;
 use crate::compile::LARGE_BYTES;
 use crate::error::LoadError;
 use crate::load::Inspection;
-use crate::manifest::Declarations;
 use crate::run::Context;
 
 /// How many small modules are kept. Each takes a few hundred KiB.
@@ -18,13 +17,9 @@ const CAPACITY: usize = 16;
 /// How many descriptions are kept. Most take a few KiB.
 const DESCRIPTIONS: usize = 32;
 
-/// What validating a module yields.
-pub(crate) type Description = (Inspection, Declarations);
-
 /// A compiled and linked module.
 pub(crate) struct CompiledModule {
     pub(crate) inspection: Inspection,
-    pub(crate) declarations: Declarations,
     pub(crate) pre: PluginPre<Context>,
 }
 
@@ -39,7 +34,7 @@ struct Entries {
     /// A large module that nobody has taken yet, because its caller timed out.
     unclaimed: Option<Arc<CompiledModule>>,
     /// Newest first.
-    descriptions: VecDeque<Description>,
+    descriptions: VecDeque<Inspection>,
 }
 
 impl fmt::Debug for ModuleCache {
@@ -64,10 +59,10 @@ impl ModuleCache {
     pub(crate) fn describe(
         &self,
         digest: &str,
-        validate: impl FnOnce() -> Result<Description, LoadError>,
-    ) -> Result<Description, LoadError> {
+        validate: impl FnOnce() -> Result<Inspection, LoadError>,
+    ) -> Result<Inspection, LoadError> {
         if let Some(module) = self.get(digest) {
-            return Ok((module.inspection.clone(), module.declarations.clone()));
+            return Ok(module.inspection.clone());
         }
         if let Some(known) = self.lock().description(digest) {
             return Ok(known.clone());
@@ -108,9 +103,9 @@ impl ModuleCache {
 }
 
 impl Entries {
-    fn description(&self, digest: &str) -> Option<&Description> {
+    fn description(&self, digest: &str) -> Option<&Inspection> {
         let mut descriptions = self.descriptions.iter();
-        descriptions.find(|(inspection, _)| inspection.digest == digest)
+        descriptions.find(|inspection| inspection.digest == digest)
     }
 
     fn keep(&mut self, module: &Arc<CompiledModule>) {
@@ -126,10 +121,10 @@ mod tests {
     use crate::load::Kind;
     use crate::manifest::Manifest;
 
-    fn description(digest: &str) -> Description {
+    fn description(digest: &str) -> Inspection {
         let json = br#"{"name":"a","version":"0.0.1","grants":[],"schedule":{"interval":"1s"}}"#;
-        let (manifest, declarations) = Manifest::parse_with_declarations(json).unwrap();
-        let inspection = Inspection {
+        let manifest = Manifest::parse(json).unwrap();
+        Inspection {
             digest: digest.to_owned(),
             kind: Kind::Core,
             size: 0,
@@ -139,8 +134,7 @@ mod tests {
             functions: Vec::new(),
             manifest,
             minimum_memory: 0,
-        };
-        (inspection, declarations)
+        }
     }
 
     #[test]
@@ -148,7 +142,7 @@ mod tests {
         let cache = ModuleCache::default();
         let recall = |digest: &str| {
             let found = cache.describe(digest, || Err(LoadError::NoWorld));
-            found.map(|(inspection, _)| inspection.digest)
+            found.map(|inspection| inspection.digest)
         };
         for digest in (0..=DESCRIPTIONS).map(|number| number.to_string()) {
             assert_eq!(recall(&digest), Err(LoadError::NoWorld));

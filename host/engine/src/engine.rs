@@ -14,7 +14,7 @@ use wasmtime::component::{HasSelf, Linker};
 use self::flight::SingleFlight;
 use crate::background::Background;
 use crate::bindings::generated::{Plugin as World, PluginPre};
-use crate::cache::{CompiledModule, Description, ModuleCache};
+use crate::cache::{CompiledModule, ModuleCache};
 use crate::compile::{CompileOptions, Compiler, LARGE_BYTES};
 use crate::error::{EngineError, LoadError};
 use crate::grant::Grants;
@@ -176,22 +176,10 @@ impl Engine {
     /// Fails if the module is invalid or exceeds the [`EngineOptions`]. The operator's
     /// grants are not checked.
     pub fn inspect(&self, bytes: &[u8]) -> Result<Inspection, LoadError> {
-        self.describe(bytes).map(|(inspection, _)| inspection)
-    }
-
-    /// Reads a module's [declarations](Plugin::declarations) without compiling it.
-    ///
-    /// # Errors
-    /// See [`Engine::inspect`].
-    pub fn declarations(&self, bytes: &[u8]) -> Result<crate::Declarations, LoadError> {
-        self.describe(bytes).map(|(_, declared)| declared)
-    }
-
-    fn describe(&self, bytes: &[u8]) -> Result<Description, LoadError> {
         let digest = load::digest(bytes);
         self.shared.modules.describe(&digest, || {
             let validated = load::validate(bytes, digest.clone(), &self.shared.options)?;
-            Ok((validated.inspection, validated.declarations))
+            Ok(validated.inspection)
         })
     }
 
@@ -211,7 +199,6 @@ impl Engine {
         Ok(Plugin::new(
             self.shared.clone(),
             module.inspection.clone(),
-            module.declarations.clone(),
             Code::Ready(module),
         ))
     }
@@ -222,14 +209,9 @@ impl Engine {
     /// # Errors
     /// See [`Engine::inspect`].
     pub fn load_deferred(&self, bytes: Arc<[u8]>) -> Result<Plugin, LoadError> {
-        let (inspection, declarations) = self.describe(&bytes)?;
+        let inspection = self.inspect(&bytes)?;
         let code = Code::Deferred(bytes, OnceLock::new());
-        Ok(Plugin::new(
-            self.shared.clone(),
-            inspection,
-            declarations,
-            code,
-        ))
+        Ok(Plugin::new(self.shared.clone(), inspection, code))
     }
 }
 
@@ -312,7 +294,6 @@ fn build(
         .map_err(|error| load::mismatch(&error))?;
     Ok(Arc::new(CompiledModule {
         inspection: validated.inspection,
-        declarations: validated.declarations,
         pre,
     }))
 }

@@ -20,12 +20,9 @@ pub enum Grant {
     StateRead,
     /// Publish metrics.
     Metrics,
-    /// One function of `commands`, by its name in `wit/`; or one of an interface that no other
-    /// variant covers, by its qualified name, such as `http.send`.
-    Commands(&'static str),
-    /// One function of `storage`, by its name in `wit/`; or one of `bucket`, `uploads`,
-    /// `versions` or `backup`, by its qualified name, such as `bucket.put`.
-    Storage(&'static str),
+    /// Call one function, by its qualified name in `wit/`, such as `http.send`. Some functions share
+    /// the grant of another.
+    Function(&'static str),
 }
 
 /// The error returned when parsing an unknown grant name.
@@ -46,23 +43,25 @@ fn all_grants() -> String {
 
 impl Grant {
     /// `run.input`.
-    pub const RUN_INPUT: Self = Self::Commands("run.input");
+    pub const RUN_INPUT: Self = Self::Function("run.input");
     /// `records.read`.
-    pub const RECORDS_READ: Self = Self::Commands("records.read");
+    pub const RECORDS_READ: Self = Self::Function("records.read");
     /// `records.append`.
-    pub const RECORDS_APPEND: Self = Self::Commands("records.append");
+    pub const RECORDS_APPEND: Self = Self::Function("records.append");
     /// `http.send`.
-    pub const HTTP_SEND: Self = Self::Commands("http.send");
+    pub const HTTP_SEND: Self = Self::Function("http.send");
     /// `sql.query`.
-    pub const SQL_QUERY: Self = Self::Commands("sql.query");
+    pub const SQL_QUERY: Self = Self::Function("sql.query");
     /// `sql.execute`.
-    pub const SQL_EXECUTE: Self = Self::Commands("sql.execute");
+    pub const SQL_EXECUTE: Self = Self::Function("sql.execute");
     /// `secrets.get`.
-    pub const SECRETS_GET: Self = Self::Commands("secrets.get");
+    pub const SECRETS_GET: Self = Self::Function("secrets.get");
     /// `health.jobs`.
-    pub const HEALTH_JOBS: Self = Self::Commands("health.jobs");
+    pub const HEALTH_JOBS: Self = Self::Function("health.jobs");
     /// `storage.find-orphans`.
-    pub const FIND_ORPHANS: Self = Self::Storage("find-orphans");
+    pub const FIND_ORPHANS: Self = Self::Function("storage.find-orphans");
+    /// `bucket.compose`.
+    pub const BUCKET_COMPOSE: Self = Self::Function("bucket.compose");
 
     /// Iterates over all grants.
     pub fn all() -> impl Iterator<Item = Self> {
@@ -79,19 +78,15 @@ impl Grant {
     }
 
     fn of_row(&Function { name, access, .. }: &Function) -> Option<Self> {
-        Some(match (access, name.split_once('.')?) {
+        Some(match (access, name.split_once('.')?.0) {
             (Access::Free, _) => return None,
             (Access::SameAs(other), _) => {
                 let (interface, function) = other.split_once('.')?;
                 return Self::of(interface, function);
             }
-            (_, ("state", _)) => Self::State,
-            (_, ("metrics", _)) => Self::Metrics,
-            (_, ("commands", function)) => Self::Commands(function),
-            (_, ("storage", function)) => Self::Storage(function),
-            // This enum is exhaustive, so later interfaces are part of the name.
-            (_, ("bucket" | "uploads" | "versions" | "backup", _)) => Self::Storage(name),
-            _ => Self::Commands(name),
+            (_, "state") => Self::State,
+            (_, "metrics") => Self::Metrics,
+            _ => Self::Function(name),
         })
     }
 
@@ -149,9 +144,7 @@ impl fmt::Display for Grant {
             Self::State => f.write_str("state"),
             Self::StateRead => f.write_str("state.read"),
             Self::Metrics => f.write_str("metrics"),
-            Self::Commands(name) | Self::Storage(name) if name.contains('.') => f.write_str(name),
-            Self::Commands(function) => write!(f, "commands.{function}"),
-            Self::Storage(function) => write!(f, "storage.{function}"),
+            Self::Function(name) => f.write_str(name),
         }
     }
 }

@@ -73,7 +73,7 @@ mod sql;
 mod text;
 mod tick;
 mod ticker;
-mod upgrade;
+pub mod upgrade;
 pub mod value;
 mod waited;
 
@@ -87,9 +87,7 @@ pub use grant::{Grant, Grants, UnknownGrant, can_act_on_age, functions, has_effe
 pub use host::{Call, Fatal, Host, Reply};
 pub use limits::{LimitName, Limits, LimitsError};
 pub use load::{Inspection, Kind};
-pub use manifest::{
-    Declarations, MANIFEST_SECTION, Manifest, ManifestError, Schedule, check_deployable,
-};
+pub use manifest::{MANIFEST_SECTION, Manifest, ManifestError, Schedule, check_deployable};
 pub use mask::overwrite_secrets;
 pub use options::{EngineOptions, OptionsError};
 pub use plugin::Plugin;

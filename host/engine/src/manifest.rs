@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use crate::grant::{Grant, UnknownGrant};
 use crate::shorten::shorten;
+use crate::upgrade;
 
 /// Name of the custom section that carries the manifest.
 pub const MANIFEST_SECTION: &str = "aedile:manifest";
@@ -30,12 +31,6 @@ pub struct Manifest {
     pub schedule: Schedule,
     /// JSON Schema of its configuration.
     pub config_schema: Option<serde_json::Value>,
-}
-
-/// The fields of a manifest that say how the host must treat the plugin. They are apart from
-/// [`Manifest`] because that struct is exhaustive.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Declarations {
     /// The newest format of its stored state that the plugin knows.
     pub state_version: u32,
     /// The gauges that count damage, if the plugin audits the store. A value above zero fails a pass.
@@ -117,14 +112,6 @@ struct RawSchedule {
 }
 
 impl Manifest {
-    /// Parses the contents of the manifest section.
-    ///
-    /// # Errors
-    /// Returns the first problem found, naming its field.
-    pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
-        Self::parse_with_declarations(bytes).map(|(manifest, _)| manifest)
-    }
-
     /// Reads the manifest of a trusted module, without validating the rest.
     ///
     /// # Errors
@@ -140,9 +127,11 @@ impl Manifest {
             .is_ok_and(|grant| self.grants.contains(&grant))
     }
 
-    pub(crate) fn parse_with_declarations(
-        bytes: &[u8],
-    ) -> Result<(Self, Declarations), ManifestError> {
+    /// Parses the contents of the manifest section.
+    ///
+    /// # Errors
+    /// Returns the first problem found, naming its field.
+    pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         if bytes.len() > MAX_BYTES {
             return Err(ManifestError::TooLarge(bytes.len()));
         }
@@ -180,22 +169,24 @@ impl Manifest {
                 let reason = format!("it must be a whole number from 0 to {}", u32::MAX);
                 invalid_field("state-version", reason)
             })?;
-        let implied = Declarations::implied_by(&raw.name, &grants);
-        let declarations = Declarations {
+        Ok(Self {
             state_version,
-            audit_gauges: raw.audit_gauges.unwrap_or(implied.audit_gauges),
-            shared_lease: raw.shared_lease.unwrap_or(implied.shared_lease),
-            idempotent: raw.idempotent.unwrap_or(implied.idempotent),
-        };
-        let manifest = Self {
+            audit_gauges: raw
+                .audit_gauges
+                .unwrap_or_else(|| upgrade::audit_gauges(&raw.name)),
+            shared_lease: raw
+                .shared_lease
+                .unwrap_or_else(|| upgrade::needs_shared_lease(&raw.name)),
+            idempotent: raw
+                .idempotent
+                .unwrap_or_else(|| upgrade::is_idempotent(&raw.name, &grants)),
             name: raw.name,
             version: raw.version,
             description: crate::text::sanitize(&raw.description),
             grants,
             schedule: Schedule { interval, jitter },
             config_schema: raw.config_schema,
-        };
-        Ok((manifest, declarations))
+        })
     }
 }
 
@@ -324,7 +315,10 @@ mod tests {
         assert_eq!(manifest.name, "cleaner");
         assert_eq!(manifest.version, "1.2.3-beta.1");
         assert_eq!(manifest.description, "a\\u{1b}[2Jb");
-        assert_eq!(manifest.grants, [Grant::State, Grant::Storage("delete")]);
+        assert_eq!(
+            manifest.grants,
+            [Grant::State, Grant::Function("storage.delete")]
+        );
         let schedule = Schedule {
             interval: Duration::from_secs(300),
             jitter: Duration::from_millis(250),
@@ -358,8 +352,8 @@ mod tests {
             let text = format!(
                 r#"{{{field} "name":"{name}","version":"0.0.1","grants":["{grant}"],"schedule":{{"interval":"1s"}}}}"#
             );
-            let (_, declared) = Manifest::parse_with_declarations(text.as_bytes()).expect(&text);
-            assert_eq!(declared.idempotent, expected, "{text}");
+            let manifest = Manifest::parse(text.as_bytes()).expect(&text);
+            assert_eq!(manifest.idempotent, expected, "{text}");
         }
     }
 

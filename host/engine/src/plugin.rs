@@ -13,7 +13,7 @@ use crate::grant::Grant;
 use crate::host::Host;
 use crate::limits::Limits;
 use crate::load::Inspection;
-use crate::manifest::{Declarations, Manifest};
+use crate::manifest::Manifest;
 use crate::run::{self, Context, Returned};
 use crate::shorten::shorten;
 use crate::text::sanitize;
@@ -29,7 +29,6 @@ pub struct Plugin {
 struct Inner {
     shared: Arc<Shared>,
     inspection: Inspection,
-    declarations: Declarations,
     code: Code,
     /// Whether the last tick was CPU-heavy. The next one then starts on the background pool,
     /// instead of first blocking a thread that other plugins need.
@@ -53,17 +52,11 @@ impl fmt::Debug for Plugin {
 }
 
 impl Plugin {
-    pub(crate) fn new(
-        shared: Arc<Shared>,
-        inspection: Inspection,
-        declarations: Declarations,
-        code: Code,
-    ) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, inspection: Inspection, code: Code) -> Self {
         Self {
             inner: Arc::new(Inner {
                 shared,
                 inspection,
-                declarations,
                 code,
                 was_busy: AtomicBool::new(false),
             }),
@@ -96,17 +89,6 @@ impl Plugin {
     /// The plugin's manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.inner.inspection.manifest
-    }
-
-    /// The manifest's `state-version`: the newest format of its stored state that the plugin
-    /// knows. 0 if it declares none.
-    pub fn state_version(&self) -> u32 {
-        self.inner.declarations.state_version
-    }
-
-    /// How the manifest asks the host to treat the plugin.
-    pub fn declarations(&self) -> &Declarations {
-        &self.inner.declarations
     }
 
     /// SHA-256 of the bytes it was loaded from, in lower-case hex.

@@ -209,7 +209,7 @@ pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit
     let found =
         supply::inspect(&bytes).with_context(|| format!("{} is refused", file.display()))?;
     let engine = Engine::new(EngineOptions::default(), commands::clock())?;
-    let state_version = engine.declarations(&bytes)?.state_version;
+    let state_version = found.manifest.state_version;
     if json {
         let mut document = as_json(&found);
         document["state_version"] = state_version.into();

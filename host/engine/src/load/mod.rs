@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use crate::SERVED;
 use crate::error::LoadError;
 use crate::grant::{Grant, Grants};
-use crate::manifest::{Declarations, Manifest, ManifestError};
+use crate::manifest::{Manifest, ManifestError};
 use crate::options::EngineOptions;
 use crate::text::sanitize;
 use scan::Scan;
@@ -56,7 +56,6 @@ pub struct Inspection {
 /// A module that passed validation.
 pub(crate) struct Validated<'a> {
     pub(crate) inspection: Inspection,
-    pub(crate) declarations: Declarations,
     pub(crate) component: Cow<'a, [u8]>,
 }
 
@@ -97,9 +96,9 @@ pub(crate) fn validate<'a>(
         }
     };
     let world = world::check(scan.as_ref().unwrap_or(&uploaded))?;
-    let (manifest, declarations) = match uploaded.manifests.as_slice() {
+    let manifest = match uploaded.manifests.as_slice() {
         [] => Err(ManifestError::Missing),
-        [one] => Manifest::parse_with_declarations(one),
+        [one] => Manifest::parse(one),
         several => Err(ManifestError::Several(several.len())),
     }?;
     if let Some(grant) = world
@@ -122,7 +121,6 @@ pub(crate) fn validate<'a>(
     };
     Ok(Validated {
         inspection,
-        declarations,
         component,
     })
 }

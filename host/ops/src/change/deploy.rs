@@ -248,11 +248,11 @@ impl Upload {
         report.settings_file = file.map(|file| file.path.display().to_string());
         report.waiting_runs = Some(waiting_runs(&editor.log.view().state, name) as u64);
         report.requested = requested.to_vec();
-        report.idempotent_module = self.module.is_idempotent;
+        report.idempotent_module = self.module.inspection.manifest.idempotent;
         report.destructive = added_destructive(before, &report.record);
         report.destructive.retain(|grant| requested.contains(grant));
         let stored = state_version(&editor.log.view().state, name);
-        let version = self.module.state_version;
+        let version = self.module.inspection.manifest.state_version;
         if version < stored {
             report.notes.push(format!(
                 "the stored state has version {stored}, but the module knows only {version}, so its \

@@ -31,8 +31,6 @@ pub(crate) struct Module {
     pub(crate) bytes: Arc<[u8]>,
     pub(crate) location: Location,
     pub(crate) inspection: Inspection,
-    pub(crate) state_version: u32,
-    pub(crate) is_idempotent: bool,
     pub(crate) verdict: Verdict,
     pub(crate) engine: Arc<Engine>,
     /// Set once the store is known to be the right one, so that many instances cost one check.
@@ -60,10 +58,7 @@ impl Module {
         let verdict = verdict.map_err(Error::refused(origin))?;
         let inspection = engine.inspect(&bytes).map_err(Error::refused(origin))?;
         check_deployable(&bytes).map_err(Error::refused(origin))?;
-        let declared = engine.declarations(&bytes)?;
         Ok(Self {
-            state_version: declared.state_version,
-            is_idempotent: declared.idempotent,
             bytes,
             location: request.location,
             inspection,

@@ -109,8 +109,7 @@ pub(crate) async fn validate_config(plugin: &Plugin, settings: &JobSpec) -> Resu
 
 async fn ask_plugin(plugin: &Plugin, settings: &JobSpec) -> Result<(), NotAccepted> {
     if settings.lease.is_some() {
-        check_declared_lease(&plugin.manifest().name, plugin.declarations())
-            .map_err(NotAccepted::Lease)?;
+        check_declared_lease(plugin.manifest()).map_err(NotAccepted::Lease)?;
     }
     let config = settings.config_value().to_string();
     match plugin

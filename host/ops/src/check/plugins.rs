@@ -108,7 +108,7 @@ async fn check_builtin(engine: &Engine, builtin: &Builtin) -> Result<(), Cause> 
 
 async fn check_settings(plugin: &Plugin, settings: &JobSpec) -> Result<(), Cause> {
     if settings.lease.is_some() {
-        check_declared_lease(&plugin.manifest().name, plugin.declarations())?;
+        check_declared_lease(plugin.manifest())?;
     }
     if settings.enabled {
         validate_config(plugin, settings).await?;

@@ -1,6 +1,6 @@
 //! Validates a job's settings.
 
-use aedile_engine::{Declarations, Grant};
+use aedile_engine::{Grant, Manifest, upgrade};
 
 use super::{Record, SHARED_LEASE, is_name};
 use crate::model::schedule::check_interval;
@@ -145,12 +145,9 @@ pub fn check_lease(lease: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// The plugin must use the shared lease.
-pub fn check_declared_lease(plugin: &str, declared: &Declarations) -> Result<(), String> {
-    if declared.shared_lease {
-        return Err(format!(
-            "`{plugin}` must use the shared lease, because PicoMQ nodes do the same work while \
-             they hold it; remove `lease` from its settings"
-        ));
+pub fn check_declared_lease(manifest: &Manifest) -> Result<(), String> {
+    if manifest.shared_lease {
+        return Err(needs_shared_lease(&manifest.name));
     }
     Ok(())
 }
@@ -160,7 +157,17 @@ pub fn check_declared_lease(plugin: &str, declared: &Declarations) -> Result<(),
 /// # Errors
 /// The plugin must use the shared lease.
 pub fn check_named_lease_allowed(plugin: &str) -> Result<(), String> {
-    check_declared_lease(plugin, &Declarations::implied_by(plugin, &[]))
+    if upgrade::needs_shared_lease(plugin) {
+        return Err(needs_shared_lease(plugin));
+    }
+    Ok(())
+}
+
+fn needs_shared_lease(plugin: &str) -> String {
+    format!(
+        "`{plugin}` must use the shared lease, because PicoMQ nodes do the same work while they \
+         hold it; remove `lease` from its settings"
+    )
 }
 
 /// Checks that a key prefix may be granted to a plugin.

@@ -6,7 +6,7 @@ use crate::source::LoadedPlugin;
 /// Whether the plugin still runs in a pass whose store is refused. After a
 /// restore, it is what names the lost objects.
 pub(crate) fn is_audit(loaded: &LoadedPlugin) -> bool {
-    !loaded.plugin.declarations().audit_gauges.is_empty()
+    !loaded.manifest().audit_gauges.is_empty()
 }
 
 /// The damaged live objects that a tick reports, if any. They fail a pass. They
@@ -14,8 +14,7 @@ pub(crate) fn is_audit(loaded: &LoadedPlugin) -> bool {
 pub(crate) fn damage(loaded: &LoadedPlugin, ticked: &TickResult) -> Option<String> {
     let reported = |gauge| ticked.gauges.get(gauge).is_some_and(|count| *count > 0.0);
     loaded
-        .plugin
-        .declarations()
+        .manifest()
         .audit_gauges
         .iter()
         .any(reported)

@@ -91,7 +91,7 @@ pub(crate) async fn mark_healthy<B: Backend>(
     let name = loaded.name();
     let marker = Marker {
         idle: verdict != ProbationVerdict::Healthy,
-        state_version: loaded.plugin.state_version(),
+        state_version: loaded.manifest().state_version,
     };
     let state = &guards.backend.latest().state;
     let Some(mark) = marker.write(state, name, number) else {

@@ -315,7 +315,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     let began = clock.boot();
     let started = clock.unix();
     if let Err(reason) =
-        state_version::check(&view.state, loaded.name(), loaded.plugin.state_version())
+        state_version::check(&view.state, loaded.name(), loaded.manifest().state_version)
     {
         return TickResult::ended(started, &TickEnd::Reject { reason });
     }
@@ -413,7 +413,7 @@ async fn raise_state_version<B: Backend>(
     view: &View,
 ) -> Result<(), BackendError> {
     let name = loaded.name();
-    let version = loaded.plugin.state_version();
+    let version = loaded.manifest().state_version;
     if guards.backend.is_dry_run() || state_version::read(&view.state, name) >= version {
         return Ok(());
     }

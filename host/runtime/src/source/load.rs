@@ -90,7 +90,7 @@ impl LoadedPlugin {
     pub(crate) fn is_idempotent(&self) -> bool {
         let repetition = Repetition {
             has_effects: self.has_effects(),
-            is_declared: self.plugin.declarations().idempotent,
+            is_declared: self.manifest().idempotent,
             is_set: self.settings.run_limits.idempotent,
         };
         repetition.is_harmless()
@@ -236,8 +236,7 @@ pub(crate) async fn ready(
     revision: Option<u64>,
 ) -> Result<LoadedPlugin, LoadFailure> {
     if settings.lease.is_some() {
-        check_declared_lease(&plugin.manifest().name, plugin.declarations())
-            .map_err(LoadFailure::refusal)?;
+        check_declared_lease(plugin.manifest()).map_err(LoadFailure::refusal)?;
     }
     let timetable = timetable(&plugin, &settings).map_err(LoadFailure::refusal)?;
     let config = settings.config_value().to_string();

@@ -10,7 +10,7 @@ const DEFAULT_BYTES: u64 = 100 << 30;
 
 /// A plugin's quota. Plugins that predate quotas cannot compose, and have no default.
 pub(crate) fn file_bytes(configured: Option<u64>, grants: &[Grant]) -> Option<u64> {
-    let composes = grants.contains(&Grant::Storage("bucket.compose"));
+    let composes = grants.contains(&Grant::BUCKET_COMPOSE);
     configured.or(composes.then_some(DEFAULT_BYTES))
 }
 

@@ -1,12 +1,12 @@
 //! Reads what earlier releases have stored. Revisions are immutable and backups replay old rows, so
 //! nothing is rewritten.
 //!
-//! The engine does the same for the manifests of stored modules, in [`Declarations::implied_by`].
+//! The engine does the same for the manifests of stored modules, in [`aedile_engine::upgrade`].
 
 pub(super) mod run_limits;
 mod zones;
 
-use aedile_engine::{Declarations, Grant};
+use aedile_engine::Grant;
 
 use super::instance::module_of;
 use super::{ModuleRef, Record};
@@ -42,5 +42,5 @@ pub(super) fn is_idempotent(name: &str, record: &Record) -> bool {
         .flat_map(|text| text.parse())
         .collect();
     (record.module == ModuleRef::Embedded && IDEMPOTENT_JOBS.contains(&module))
-        || Declarations::implied_by(module, &grants).idempotent
+        || aedile_engine::upgrade::is_idempotent(module, &grants)
 }
