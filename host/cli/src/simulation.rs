@@ -8,6 +8,7 @@ use aedile_clock::SharedClock;
 use aedile_runtime::Observer;
 use tokio_util::sync::CancellationToken;
 
+use crate::args::Invocation;
 use crate::config::{Config, Source};
 use crate::{args, exit, settings};
 
@@ -55,19 +56,21 @@ pub(crate) fn settings(process: &dyn Process, mut values: Values) -> Values {
 }
 
 /// Runs a command that uses a configuration, and returns its exit code.
+///
+/// # Panics
+/// If the command uses none.
 pub async fn execute(arguments: Vec<String>, process: Rc<dyn Process>) -> u8 {
     let arguments = ["aedile".to_owned()].into_iter().chain(arguments);
-    let arguments = args::resolve_bare_wait(arguments.map(Into::into).collect());
-    let matches = match args::command().try_get_matches_from(arguments) {
-        Ok(matches) => matches,
+    let (command, flags) = match args::parse(arguments.map(Into::into).collect()) {
+        Ok((Invocation::Configured(command), flags)) => (command, flags),
+        Ok((other, _)) => panic!("{other:?} cannot be simulated"),
         Err(error) => {
             process.stderr(&error.to_string());
             return exit::Exit::Usage.code();
         }
     };
-    let (path, leaf) = crate::leaf(&matches);
     let run = async {
-        let ended = async { crate::run(&path, leaf, &Config::load(leaf)?).await };
+        let ended = async { crate::dispatch::run(&Config::load(&flags)?, &command).await };
         ended
             .await
             .unwrap_or_else(|error| crate::fail(&error))

@@ -86,7 +86,7 @@ const PLUGIN_TASKS: &[Task] = &[
 const SHARED_OPTIONS: &[(&str, &[Setting])] = &[
     ("Change history", &[s::WHO, s::WHY, s::IF_REVISION]),
     ("Connection", &[s::META_URL, s::STORAGE, s::CONFIG]),
-    ("PicoMQ version", &super::DIALECT),
+    ("PicoMQ version", &super::flags::DIALECT),
     ("Output", &[s::JSON, s::LOG_FORMAT, s::LOG_LEVEL]),
 ];
 

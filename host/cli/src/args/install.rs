@@ -1,84 +1,44 @@
-//! The `probe`, `completions`, `man` and `uninstall` commands.
+//! The commands that ignore the configuration, which may not exist yet.
 
-use clap::builder::ValueParser;
-use clap::{Arg, Command};
+use std::path::PathBuf;
+
+use clap::Subcommand;
 use clap_complete::Shell;
 
-use super::named;
-use crate::settings as s;
+/// A command without settings.
+#[derive(Debug, Subcommand)]
+pub(crate) enum InstallCommand {
+    /// Create a SQLite database and a job to try Aedile with
+    #[command(
+        long_about = "Create three files to try Aedile with: app.db, a SQLite database with 100 sessions; \
+            aedile.toml, which lets jobs use it; and jobs.toml, with a job that deletes the \
+            sessions that are older than 30 days. No file is overwritten.",
+        after_long_help = "Example:\n  aedile sample first-job"
+    )]
+    Sample {
+        /// A new or empty directory
+        dir: PathBuf,
+    },
 
-pub(super) fn commands() -> [Command; 4] {
-    [probe(), completions(), man(), uninstall()]
-}
+    /// Print a shell completion script
+    #[command(after_long_help = "Examples:\n  \
+            aedile completions bash > /usr/local/share/bash-completion/completions/aedile\n  \
+            aedile completions zsh > /usr/local/share/zsh/site-functions/_aedile\n  \
+            aedile completions fish > ~/.config/fish/completions/aedile.fish")]
+    Completions {
+        /// bash, zsh, fish, elvish or powershell
+        #[arg(hide_possible_values = true)]
+        shell: Shell,
+    },
 
-fn uninstall() -> Command {
-    named("uninstall", &[s::META_URL, s::STORAGE, s::PURGE, s::YES, s::JSON])
-        .mut_arg(s::PURGE.name, |arg| {
-            arg.help("Also delete the backups, modules and plugin files in the store")
-                .long_help(None)
-        })
-        .about("Remove Aedile's keys and tables from the database")
-        .long_about(
-            "Remove Aedile's keys and tables, and end any freeze. PicoMQ, if present, then runs its own \
-             maintenance again. Refuses while an Aedile node runs or a hold exists. PicoMQ can keep \
-             running. Nothing is written without --yes.",
-        )
-        .after_long_help("Examples:\n  aedile uninstall\n  aedile uninstall --yes")
-}
-
-fn probe() -> Command {
-    named("probe", &[s::ADMIN, s::ADMIN_TOKEN_FILE, s::ADMIN_TOKEN])
-        .about("Check the health of the node on this machine")
-        .long_about(
-            "Check the health of the node on this machine, for example in a container. Use the \
-             same --admin setting as the node. `live` fails if the process needs a restart; \
-             `ready` checks the database, log, store and lease. Exits 12 on failure or after 5 \
-             s without a response. A node on a non-loopback address gives the reason only with \
-             the admin token.",
-        )
-        .arg(
-            Arg::new("what")
-                .value_name("live|ready")
-                .value_parser(["live", "ready"])
-                .hide_possible_values(true)
-                .default_value("live")
-                .help("The check to run"),
-        )
-        .after_long_help("Example:\n  HEALTHCHECK CMD [\"/usr/local/bin/aedile\", \"probe\"]")
-}
-
-fn completions() -> Command {
-    Command::new("completions")
-        .about("Print a shell completion script")
-        .arg(
-            Arg::new("shell")
-                .value_name("SHELL")
-                .required(true)
-                .value_parser(clap::value_parser!(Shell))
-                .hide_possible_values(true)
-                .help("bash, zsh, fish, elvish or powershell"),
-        )
-        .after_long_help(
-            "Examples:\n  \
-             aedile completions bash > /usr/local/share/bash-completion/completions/aedile\n  \
-             aedile completions zsh > /usr/local/share/zsh/site-functions/_aedile\n  \
-             aedile completions fish > ~/.config/fish/completions/aedile.fish",
-        )
-}
-
-fn man() -> Command {
-    Command::new("man")
-        .about("Write the man pages, one for each command")
-        .long_about(
-            "Write a man page for each command. The directory is created if necessary, and \
-             existing pages are replaced.",
-        )
-        .arg(
-            Arg::new("dir")
-                .value_name("DIR")
-                .required(true)
-                .value_parser(ValueParser::path_buf())
-                .help("Output directory"),
-        )
-        .after_long_help("Example:\n  aedile man /usr/local/share/man/man1")
+    /// Write the man pages, one for each command
+    #[command(
+        long_about = "Write a man page for each command. The directory is created if necessary, and \
+            existing pages are replaced.",
+        after_long_help = "Example:\n  aedile man /usr/local/share/man/man1"
+    )]
+    Man {
+        /// Output directory
+        dir: PathBuf,
+    },
 }

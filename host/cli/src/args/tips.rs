@@ -1,5 +1,6 @@
 //! Points from a command that does not exist to the one that does its work.
 
+use clap::Subcommand as _;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
@@ -7,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 /// would suggest `prune`.
 const TIPS: &[(&[&str], &str)] = &[
     (
-        &["job", "jobs", "plugins", "list", "ls", "ps"],
+        &["jobs", "plugins", "list", "ls", "ps"],
         "`aedile status` lists the jobs, and `aedile plugin --help` the commands for one",
     ),
     (
@@ -44,19 +45,19 @@ const TIPS: &[(&[&str], &str)] = &[
 /// The tip for an unknown `word` of a command line, given its `first` word.
 fn tip(first: &str, word: &str) -> Option<String> {
     let is_top_level = first == word;
-    if !is_top_level && first != "plugin" {
+    if !is_top_level && !matches!(first, "plugin" | "job") {
         return None;
     }
     if let Some((_, tip)) = TIPS.iter().find(|(words, _)| words.contains(&word)) {
         return Some((*tip).to_owned());
     }
-    let is_for_one_job = is_top_level && super::plugin().find_subcommand(word).is_some();
+    let is_for_one_job = is_top_level && super::PluginCommand::has_subcommand(word);
     is_for_one_job.then(|| format!("use `aedile plugin {word}`"))
 }
 
 /// Replaces the commands of a similar spelling in a usage error, if its unknown command has a tip.
 /// `first` is the first word of the command line.
-pub(crate) fn with_tip(mut error: clap::Error, first: &str) -> clap::Error {
+pub(super) fn with_tip(mut error: clap::Error, first: &str) -> clap::Error {
     if error.kind() == ErrorKind::InvalidSubcommand
         && let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand)
         && let Some(tip) = tip(first, word)

@@ -9,9 +9,9 @@ pub(super) const DEFAULT_WAIT: &str = "2m";
 
 /// Gives `--wait` its default value where an operand follows, as in `plugin deploy --wait FILE`.
 /// The parser would otherwise take the operand as the value.
-pub(crate) fn resolve_bare_wait(mut arguments: Vec<OsString>) -> Vec<OsString> {
+pub(super) fn resolve_bare_wait(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.get(1).is_none_or(|command| {
-        ["apply", "approve", "plugin", "runs"]
+        ["apply", "approve", "job", "plugin", "runs"]
             .iter()
             .all(|name| command != name)
     }) {

@@ -3,14 +3,13 @@
 use aedile_ops::ErrorKind;
 use aedile_ops::standalone::check_own_schema;
 
+use crate::args::{ConfiguredCommand, JobsFileCommand, NodeCommand, PluginCommand};
 use crate::config::{Config, Source};
 use crate::{commands, settings};
 
 /// Invalid or missing settings are left for the command to report.
-pub(crate) async fn check(path: &[&str], config: &Config) -> anyhow::Result<()> {
-    let checks_itself = matches!(path, ["run" | "check"]);
-    let only_validates = path == ["apply"] && config.switch(settings::CHECK)?;
-    if checks_itself || only_validates || needs_no_cluster(path) {
+pub(crate) async fn check(config: &Config, command: &ConfiguredCommand) -> anyhow::Result<()> {
+    if !needs_check(config, command)? {
         return Ok(());
     }
     let mut config = config.clone();
@@ -36,13 +35,16 @@ pub(crate) async fn check(path: &[&str], config: &Config) -> anyhow::Result<()> 
     }
 }
 
-/// Whether a command works without the cluster's tables, and never writes to them.
-fn needs_no_cluster(path: &[&str]) -> bool {
-    const AUTHORING: [&str; 10] = [
-        "bench", "build", "check", "dev", "inspect", "new", "pull", "push", "test", "verify",
-    ];
-    match path {
-        ["plugin", action] => AUTHORING.contains(action),
-        _ => matches!(path, ["bench" | "demo" | "probe", ..]),
-    }
+/// Whether a command uses the cluster's tables, and does not check their schema itself.
+fn needs_check(config: &Config, command: &ConfiguredCommand) -> anyhow::Result<bool> {
+    Ok(match command {
+        ConfiguredCommand::Node(NodeCommand::Run | NodeCommand::Check) => false,
+        ConfiguredCommand::Node(NodeCommand::Demo | NodeCommand::Probe { .. })
+        | ConfiguredCommand::Plugin(PluginCommand::Author(_) | PluginCommand::Supply(_))
+        | ConfiguredCommand::Bench(_) => false,
+        ConfiguredCommand::JobsFile(JobsFileCommand::Apply { .. }) => {
+            !config.switch(settings::CHECK)?
+        }
+        _ => true,
+    })
 }

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use aedile_ops::Author;
 use aedile_runtime::parked::{Asked, ParkedList, is_conflict};
 use aedile_state::{ObjectId, State};
-use clap::ArgMatches;
 use serde::Serialize;
 
 use crate::commands::control::refused;
@@ -106,15 +105,15 @@ fn id_list(ids: &[u64]) -> String {
     text
 }
 
-/// The ids on the command line.
-fn ids(leaf: &ArgMatches) -> Vec<u64> {
-    let ids: BTreeSet<u64> = leaf.get_many("id").into_iter().flatten().copied().collect();
+/// The ids in order, each once.
+fn distinct(ids: &[u64]) -> Vec<u64> {
+    let ids: BTreeSet<u64> = ids.iter().copied().collect();
     ids.into_iter().collect()
 }
 
 /// Requests another attempt to delete parked objects.
-pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let ids = ids(leaf);
+pub(crate) async fn retry(config: &Config, ids: &[u64]) -> anyhow::Result<Exit> {
+    let ids = distinct(ids);
     let all = config.switch(settings::EVERY)?;
     if all != ids.is_empty() {
         let text = "pass either the ids of the objects to retry, or --all";
@@ -129,8 +128,8 @@ pub(crate) async fn retry(config: &Config, leaf: &ArgMatches) -> anyhow::Result<
 }
 
 /// Requests that the objects' marks be removed without deleting their data.
-pub(crate) async fn forget(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let objects = ids(leaf);
+pub(crate) async fn forget(config: &Config, ids: &[u64]) -> anyhow::Result<Exit> {
+    let objects = distinct(ids);
     let state = commands::read_state(config).await?;
     let asked = Asked::Forget {
         objects: objects.clone(),

@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use aedile_admin::Token;
-use clap::ArgMatches;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use crate::args::Probe;
 use crate::config::Config;
 use crate::exit::{Exit, Unhealthy};
 use crate::{commands, output, settings};
@@ -20,10 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_RESPONSE: u64 = 64 << 10;
 
 /// Probes the node and prints the result.
-pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let what = leaf
-        .get_one::<String>("what")
-        .map_or("live", String::as_str);
+pub(crate) async fn run(config: &Config, probe: Probe) -> anyhow::Result<Exit> {
+    let what = probe.as_str();
     let Some(listens) = config.admin_address()? else {
         let reason = "cannot probe a node whose admin listener is off".to_owned();
         return Err(config.invalid(settings::ADMIN, reason).into());
@@ -35,7 +33,7 @@ pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Ex
     };
     // Read the token only after a failure, so that probing works without access to it.
     let detailed_reason = match config.admin_token() {
-        Ok(Some(token)) if what == "ready" => detailed_reason(address, what, &token).await,
+        Ok(Some(token)) if probe == Probe::Ready => detailed_reason(address, what, &token).await,
         _ => None,
     };
     let reason = detailed_reason.unwrap_or(reason);

@@ -74,7 +74,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
 }
 
 /// Runs until a signal, until nothing is left to do, or until a login stays refused.
-pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let stop = signals::stop_token()?;
     let mut supervision = Supervision::start(&stop)?;
     version::warn_if_unguarded();
@@ -85,11 +85,11 @@ pub(crate) async fn run(config: &Config, leaf: &clap::ArgMatches) -> anyhow::Res
     loop {
         let config = reloaded.as_ref().unwrap_or(config);
         let used = logins(config);
-        let error = match serve(config, leaf, &stop, &mut supervision).await? {
+        let error = match serve(config, &stop, &mut supervision).await? {
             End::Finished(exit) => return Ok(exit),
             End::LoginRefused(error) => error,
         };
-        match Config::load(leaf) {
+        match config.reload() {
             Ok(new) if has_new_logins(&new, used.as_ref()) && !stop.is_cancelled() => {
                 tracing::warn!(%error, "restarting, because the configured credentials have changed");
                 reloaded = Some(new);
@@ -150,7 +150,7 @@ enum End {
 /// Runs a node or a pass with one configuration.
 async fn serve(
     config: &Config,
-    leaf: &clap::ArgMatches,
+
     stop: &CancellationToken,
     supervision: &mut Supervision,
 ) -> anyhow::Result<End> {
@@ -223,7 +223,7 @@ async fn serve(
     let handle = Runtime::start(setup.runtime, opened, setup.services).await?;
     let observer = handle.observer();
     supervision.watch(&observer);
-    let reload = reload::follow(leaf, config, access, supervision.hangup.as_mut());
+    let reload = reload::follow(config, access, supervision.hangup.as_mut());
     let admin = listener.map(|listener| listener.serve(observer.clone()));
     let mut status = handle.watch();
     let end = tokio::select! {

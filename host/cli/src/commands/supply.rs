@@ -11,7 +11,6 @@ use aedile_supply::{
     sha256_hex,
 };
 use anyhow::Context;
-use clap::ArgMatches;
 use serde_json::json;
 
 use crate::commands;
@@ -21,15 +20,14 @@ use crate::output;
 use crate::settings;
 
 /// Check a module's signature.
-pub(crate) async fn verify(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn verify(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     if config.text(settings::TRUSTED_KEYS).is_none() {
         return Err(config.missing(settings::TRUSTED_KEYS).into());
     }
     let trust = Trust::new(config.trust()?.keys().clone(), true)?;
-    let file = file(leaf);
-    let module = read(&file)?;
-    let signature = signature(config, &file)?;
+    let module = read(file)?;
+    let signature = signature(config, file)?;
     let verdict = trust
         .check(&module, signature.as_deref())
         .with_context(|| format!("{} is refused", file.display()))?;
@@ -44,13 +42,12 @@ pub(crate) async fn verify(config: &Config, leaf: &ArgMatches) -> anyhow::Result
 }
 
 /// Push a module to a registry.
-pub(crate) async fn push(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn push(config: &Config, file: &Path, reference: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reference = reference(leaf)?;
-    let file = file(leaf);
-    let module = read(&file)?;
+    let reference: OciReference = reference.parse()?;
+    let module = read(file)?;
     let found = inspect(&module).with_context(|| format!("{} is refused", file.display()))?;
-    let signature = signature(config, &file)?;
+    let signature = signature(config, file)?;
     let verdict = config
         .trust()?
         .check(&module, signature.as_deref())
@@ -88,9 +85,9 @@ pub(crate) async fn push(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
 }
 
 /// Pull a module into a file.
-pub(crate) async fn pull(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn pull(config: &Config, reference: &str) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let reference = reference(leaf)?;
+    let reference: OciReference = reference.parse()?;
     let trust = config.trust()?;
     let registry = Registry::new(config.registry()?, commands::clock())?;
     let pulled = registry.pull(&reference).await?;
@@ -138,15 +135,6 @@ pub(crate) async fn pull(config: &Config, leaf: &ArgMatches) -> anyhow::Result<E
 pub(super) fn inspect(module: &[u8]) -> anyhow::Result<Inspection> {
     let engine = Engine::new(EngineOptions::default(), commands::clock())?;
     Ok(engine.inspect(module)?)
-}
-
-fn file(leaf: &ArgMatches) -> PathBuf {
-    leaf.get_one::<PathBuf>("file").cloned().unwrap_or_default()
-}
-
-fn reference(leaf: &ArgMatches) -> Result<OciReference, SupplyError> {
-    let text = leaf.get_one::<String>("reference");
-    text.map_or("", String::as_str).parse()
 }
 
 fn file_error(path: &Path, reason: String) -> anyhow::Error {

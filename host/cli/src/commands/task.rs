@@ -14,9 +14,9 @@ use crate::exit::{self, Exit};
 use crate::{output, secrets, settings};
 
 /// Runs the task on standard input, and prints its result even if it fails.
-pub(crate) async fn run(leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn run(flags: &ArgMatches) -> anyhow::Result<Exit> {
     secrets::register_environment();
-    let result = execute(leaf).await.map_err(|error| Failure {
+    let result = execute(flags).await.map_err(|error| Failure {
         kind: match exit::class(&error) {
             Exit::Usage => ErrorKind::Invalid,
             _ => ErrorKind::of(&*error).unwrap_or(ErrorKind::Internal),
@@ -27,9 +27,9 @@ pub(crate) async fn run(leaf: &ArgMatches) -> anyhow::Result<Exit> {
     Ok(Exit::Ok)
 }
 
-async fn execute(leaf: &ArgMatches) -> anyhow::Result<()> {
+async fn execute(flags: &ArgMatches) -> anyhow::Result<()> {
     let task = serde_json::from_str(&io::read_to_string(io::stdin())?)?;
-    let mut config = Config::load(leaf)?;
+    let mut config = Config::load(flags)?;
     config.set(settings::JSON, "true".to_owned());
     let progress = Progress::default();
     match task {

@@ -70,12 +70,32 @@ pub(crate) struct Config {
     variables: Variables,
     file_warnings: Vec<String>,
     unread: Vec<String>,
+    /// The command's flags, and their environment variables.
+    flags: ArgMatches,
 }
 
 impl Config {
     /// Collects the flags, the environment and one configuration file: `--config`,
     /// otherwise `./aedile.toml`, otherwise the system service's files.
-    pub(crate) fn load(matches: &ArgMatches) -> Result<Self, ConfigError> {
+    pub(crate) fn load(flags: &ArgMatches) -> Result<Self, ConfigError> {
+        Ok(Self {
+            flags: flags.clone(),
+            ..Self::read(flags)?
+        })
+    }
+
+    /// The same flags, with the files as they are now.
+    pub(crate) fn reload(&self) -> Result<Self, ConfigError> {
+        Self::load(&self.flags)
+    }
+
+    /// Each value of a repeatable flag.
+    pub(crate) fn each(&self, setting: Setting) -> impl Iterator<Item = &OsStr> {
+        let values = self.flags.try_get_raw(setting.name).unwrap_or_default();
+        values.into_iter().flatten()
+    }
+
+    fn read(matches: &ArgMatches) -> Result<Self, ConfigError> {
         let mut values = BTreeMap::new();
         for setting in settings::ALL {
             if let Some((text, source)) = given(matches, setting)? {
@@ -124,6 +144,7 @@ impl Config {
             variables: machine.variables,
             file_warnings: [file.warnings, machine.warnings].concat(),
             unread: machine.unread,
+            flags: ArgMatches::default(),
         };
         // As for the service itself, its environment overrides its file.
         config.tables.extend(machine.tables);

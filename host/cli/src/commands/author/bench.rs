@@ -4,7 +4,6 @@ use std::path::Path;
 
 use aedile_runtime::shown_result;
 use aedile_runtime::trial::{MeasureError, Measured, measure_scenario};
-use clap::ArgMatches;
 
 use super::environment;
 use crate::config::Config;
@@ -20,12 +19,12 @@ const RUNS: usize = 100;
 const MAX_COUNT: usize = 1_000_000;
 
 /// Measure a plugin.
-pub(crate) async fn bench(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
+pub(crate) async fn bench(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let runs = config.count(settings::RUNS, 1, MAX_COUNT)?.unwrap_or(RUNS);
     let clock = commands::clock();
     let engine = environment::engine(config, &clock)?;
-    let plugin = environment::plugin(config, leaf, &engine, file)?;
+    let plugin = environment::plugin(config, &engine, file)?;
     let prepared = environment::prepare(config, &clock, engine, &plugin.inspection).await?;
     let module = &plugin.inspection.manifest.name;
     let scenario = super::test::scenario(config, &prepared.environment, module)?;

@@ -8,20 +8,19 @@ use aedile_engine::Engine;
 use aedile_ops::format;
 use aedile_runtime::source::SettingsFile;
 use anyhow::Context as _;
-use clap::ArgMatches;
 use serde_json::json;
 
 use super::script::{Loaded, Loader};
 use super::{environment, test};
+use crate::args::Scratch;
 use crate::commands::{self, settings_file, supply};
 use crate::config::{Config, ConfigError};
 use crate::exit::Exit;
-use crate::output;
 use crate::output::style::Style;
 use crate::project::development::Built;
 use crate::project::files::Snapshot;
 use crate::project::{BuildError, Project, sdk};
-use crate::{settings, signals};
+use crate::{output, settings, signals};
 
 /// How often `dev` looks for changes, and how long they must have stopped before it builds.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -64,10 +63,10 @@ pub(crate) async fn build_deferred(module: &Path) -> anyhow::Result<Exit> {
 }
 
 /// Builds and tests a project after every change, until a signal arrives.
-pub(crate) async fn dev(config: &Config, leaf: &ArgMatches, path: &Path) -> anyhow::Result<Exit> {
+pub(crate) async fn dev(config: &Config, scratch: &Scratch, path: &Path) -> anyhow::Result<Exit> {
     let mut session = Session {
         config,
-        leaf,
+        scratch,
         project: Project::open(path)?,
         engine: environment::engine(config, &commands::clock())?,
         built: None,
@@ -80,7 +79,7 @@ pub(crate) async fn dev(config: &Config, leaf: &ArgMatches, path: &Path) -> anyh
 
 struct Session<'a> {
     config: &'a Config,
-    leaf: &'a ArgMatches,
+    scratch: &'a Scratch,
     project: Project,
     engine: Arc<Engine>,
     /// The latest build, while it is up to date.
@@ -135,16 +134,17 @@ impl Session<'_> {
     }
 
     async fn build_and_test(&mut self) -> anyhow::Result<test::Tested> {
-        let (config, leaf, engine) = (self.config, self.leaf, self.engine.clone());
+        let (config, scratch, engine) = (self.config, self.scratch, self.engine.clone());
         let built = match self.built.take().filter(Built::exists) {
             Some(built) => built,
             None => self.project.develop().await?,
         };
         let built = self.built.insert(built);
         if let Built::Script(script) = built {
-            match self.loader.load(config, leaf, &engine, script).await? {
+            match self.loader.load(config, &engine, script).await? {
                 Loaded::Ready(plugin) => {
-                    return test::run_plugin(config, leaf, engine, *plugin, &script.module).await;
+                    return test::run_plugin(config, scratch, engine, *plugin, &script.module)
+                        .await;
                 }
                 Loaded::NeedsFullBuild { reason } => {
                     tracing::warn!("building the whole module: {reason}");
@@ -152,7 +152,7 @@ impl Session<'_> {
                 }
             }
         }
-        test::run(config, leaf, engine, built.module()).await
+        test::run(config, scratch, engine, built.module()).await
     }
 
     /// Prints one result. Returns `false` once the output is closed.

@@ -6,7 +6,6 @@ use aedile_engine::Grant;
 use aedile_ops::schema;
 use aedile_runtime::Services;
 use aedile_runtime::trial::{Scenario, TestReport, test_scenario};
-use clap::ArgMatches;
 use serde::Serialize;
 use serde_json::json;
 
@@ -26,11 +25,11 @@ struct CheckResult {
 }
 
 /// Check a module; the exit code tells whether a deploy would refuse it.
-pub(crate) async fn check(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
+pub(crate) async fn check(config: &Config, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
     let engine = environment::engine(config, &clock)?;
-    let plugin = environment::plugin(config, leaf, &engine, file)?;
+    let plugin = environment::plugin(config, &engine, file)?;
     let inspection = &plugin.inspection;
     let subject = &plugin.subject;
     let manifest = &inspection.manifest;

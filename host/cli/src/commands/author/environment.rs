@@ -13,7 +13,6 @@ use aedile_runtime::trial::{Subject, TestEnvironment};
 use aedile_runtime::{JobSpec, OrphanOptions, RunLimits};
 use aedile_storage::{Store, StoreOptions};
 use anyhow::Context as _;
-use clap::ArgMatches;
 use tempfile::TempDir;
 
 use super::capture::{self, Capture};
@@ -51,19 +50,14 @@ pub(super) struct Prepared {
 }
 
 /// Reads a module and its settings, from `--settings` or the adjacent TOML file.
-pub(super) fn plugin(
-    config: &Config,
-    leaf: &ArgMatches,
-    engine: &Engine,
-    file: &Path,
-) -> anyhow::Result<Plugin> {
-    plugin_from(config, leaf, engine, file, commands::plugin::bytes(file)?)
+pub(super) fn plugin(config: &Config, engine: &Engine, file: &Path) -> anyhow::Result<Plugin> {
+    plugin_from(config, engine, file, commands::plugin::bytes(file)?)
 }
 
 /// Like [`plugin`], with `bytes` in place of the contents of `file`.
 pub(super) fn plugin_from(
     config: &Config,
-    leaf: &ArgMatches,
+
     engine: &Engine,
     file: &Path,
     bytes: Arc<[u8]>,
@@ -80,7 +74,7 @@ pub(super) fn plugin_from(
 
     let mut settings = read.unwrap_or_default();
     let settings_file = found.map(|file| file.path.display().to_string());
-    let granted = flags(config, leaf, &mut settings)?;
+    let granted = flags(config, &mut settings)?;
     Ok(Plugin {
         subject: Subject {
             bytes,
@@ -94,8 +88,8 @@ pub(super) fn plugin_from(
 }
 
 /// Applies the configuration, limit and grant flags. Returns whether they added a grant.
-fn flags(config: &Config, leaf: &ArgMatches, settings: &mut JobSpec) -> anyhow::Result<bool> {
-    let mut given = flags::plugin_settings(config, leaf)?;
+fn flags(config: &Config, settings: &mut JobSpec) -> anyhow::Result<bool> {
+    let mut given = flags::plugin_settings(config)?;
     if let Some(values) = given.config.take() {
         settings.config = values;
     }
@@ -103,7 +97,7 @@ fn flags(config: &Config, leaf: &ArgMatches, settings: &mut JobSpec) -> anyhow::
         .apply_limits(&mut settings.limits)
         .map_err(flags::locate(config))?;
     let before = settings.grants.len();
-    flags::grants(leaf)?
+    flags::grants(config)?
         .add_to(settings)
         .map_err(flags::locate(config))?;
     Ok(settings.grants.len() > before)

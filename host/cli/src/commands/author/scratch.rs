@@ -7,28 +7,27 @@ use aedile_clock::SharedClock;
 use aedile_runtime::trial::ScratchDatabases;
 use aedile_runtime::{DatabaseAccess, listed_name};
 use aedile_sql::DatabaseUrl;
-use clap::ArgMatches;
 use tempfile::TempDir;
 
-use crate::args::SCRATCH_DATABASE;
+use crate::args::Scratch;
 use crate::config::{Config, ConfigError};
 use crate::{secrets, settings};
 
 /// The scratch databases, if any are named, and the directory that holds their files.
 pub(super) async fn open(
     config: &Config,
-    leaf: &ArgMatches,
+    scratch: &Scratch,
     clock: &SharedClock,
 ) -> anyhow::Result<Option<(ScratchDatabases, TempDir)>> {
-    let Some(arguments) = leaf.get_many::<String>(SCRATCH_DATABASE) else {
+    if scratch.databases.is_empty() {
         return Ok(None);
-    };
+    }
     let invalid = |reason| ConfigError::Argument {
         what: "--database".to_owned(),
         reason,
     };
     let mut urls = BTreeMap::new();
-    for argument in arguments {
+    for argument in &scratch.databases {
         let (name, url) = parse(argument).map_err(invalid)?;
         check_unlisted(config, name, &url, clock).await?;
         if urls.insert(name.to_owned(), url).is_some() {

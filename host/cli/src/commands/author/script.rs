@@ -6,7 +6,6 @@
 
 use aedile_engine::{Engine, Grants};
 use anyhow::{Context as _, bail};
-use clap::ArgMatches;
 use serde_json::{Map, json};
 
 use super::environment::{self, Plugin};
@@ -31,13 +30,12 @@ impl Loader {
     pub(super) async fn load(
         &mut self,
         config: &Config,
-        leaf: &ArgMatches,
+
         engine: &Engine,
         script: &Script,
     ) -> anyhow::Result<Loaded> {
         let bytes = commands::plugin::bytes(&script.interpreter)?;
-        let mut plugin =
-            environment::plugin_from(config, leaf, engine, &script.module, bytes.clone())?;
+        let mut plugin = environment::plugin_from(config, engine, &script.module, bytes.clone())?;
         let settings = &mut plugin.subject.settings;
         settings.config = Map::from_iter([
             ("source".to_owned(), json!(script.source)),
@@ -46,7 +44,7 @@ impl Loader {
                 json!(settings.config_value().to_string()),
             ),
         ]);
-        let limit = MAX_BYTES.min(settings.limits.host_call_bytes);
+        let limit = MAX_BYTES.min(settings.limits.applied().host_call_bytes);
         if settings.config_value().to_string().len() > limit {
             let reason = format!("the source and its configuration exceed {limit} bytes");
             return Ok(Loaded::NeedsFullBuild { reason });

@@ -10,10 +10,10 @@ use aedile_runtime::trial::{
     test_scenario,
 };
 use aedile_runtime::{TestSecrets, shown_result};
-use clap::ArgMatches;
 use serde_json::Value;
 
 use super::{environment, expect, scratch};
+use crate::args::Scratch;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -35,10 +35,10 @@ const SHOWN_LINES: usize = 100;
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Tests a plugin and prints the report.
-pub(crate) async fn test(config: &Config, leaf: &ArgMatches, file: &Path) -> anyhow::Result<Exit> {
+pub(crate) async fn test(config: &Config, scratch: &Scratch, file: &Path) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let engine = environment::engine(config, &commands::clock())?;
-    let tested = run(config, leaf, engine, file).await?;
+    let tested = run(config, scratch, engine, file).await?;
     if json {
         output::json(&tested.json())?;
     } else {
@@ -75,18 +75,18 @@ impl Tested {
 /// Tests a module with the flags of `plugin test`.
 pub(super) async fn run(
     config: &Config,
-    leaf: &ArgMatches,
+    scratch: &Scratch,
     engine: Arc<Engine>,
     file: &Path,
 ) -> anyhow::Result<Tested> {
-    let plugin = environment::plugin(config, leaf, &engine, file)?;
-    run_plugin(config, leaf, engine, plugin, file).await
+    let plugin = environment::plugin(config, &engine, file)?;
+    run_plugin(config, scratch, engine, plugin, file).await
 }
 
 /// Tests a plugin that has been read from `file`.
 pub(super) async fn run_plugin(
     config: &Config,
-    leaf: &ArgMatches,
+    scratch: &Scratch,
     engine: Arc<Engine>,
     plugin: environment::Plugin,
     file: &Path,
@@ -100,7 +100,7 @@ pub(super) async fn run_plugin(
     let services = config.services()?;
     let environment = &prepared.environment;
     let mut scenario = scenario(config, environment, &plugin.inspection.manifest.name)?;
-    let (databases, _directory) = scratch::open(config, leaf, &clock).await?.unzip();
+    let (databases, _directory) = scratch::open(config, scratch, &clock).await?.unzip();
     scenario.databases = databases;
     let report = test_scenario(environment, &plugin.subject, attacks, &services, scenario)
         .await

@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use aedile_log::RunRecord;
 use aedile_ops::follow::{Event, Follower};
-use aedile_ops::format;
 use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
+use aedile_ops::{check_name, format};
 use aedile_runtime::RunDetail;
 use aedile_runtime::activity::LogExcerpt;
 use aedile_runtime::runs::is_interim;
-use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{cluster, name, refused};
+use super::{cluster, refused};
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -20,8 +19,8 @@ use crate::output::style::Style;
 use crate::{output, settings, signals};
 
 /// `aedile plugin logs`.
-pub(crate) async fn logs(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
+pub(crate) async fn logs(config: &Config, name: &str) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
     let mut feed = RunFeed::open(&cluster(config, None)?, name).await?;
     let result = print_logs(config, name, &mut feed).await;
     feed.close().await;

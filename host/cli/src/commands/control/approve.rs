@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use aedile_ops::runs::{self, HeldRun, RequestedRun, RunTarget};
 use aedile_ops::{Author, Cluster, format};
-use clap::ArgMatches;
 use serde_json::{Value, json};
 
 use super::flags::locate;
@@ -16,13 +15,13 @@ use crate::output::{self, line};
 use crate::{commands, settings};
 
 /// Runs the command.
-pub(crate) async fn approve(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn approve(config: &Config, names: &[String]) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let is_confirmed = config.switch(settings::YES)?;
     let timeout = requested::timeout(config)?;
     let author = author(config, settings::WHY)?;
     let cluster = cluster(config, None)?;
-    let held = find(config, leaf, &cluster, &author).await?;
+    let held = find(config, names, &cluster, &author).await?;
     let may_ask = !is_confirmed && !json && output::is_interactive();
     let mut agreed = Vec::new();
     for run in &held {
@@ -53,17 +52,15 @@ pub(crate) async fn approve(config: &Config, leaf: &ArgMatches) -> anyhow::Resul
 
 async fn find(
     config: &Config,
-    leaf: &ArgMatches,
+    names: &[String],
     cluster: &Cluster,
     author: &Author,
 ) -> anyhow::Result<Vec<HeldRun>> {
-    let names = leaf.get_many::<String>("names").into_iter().flatten();
-    let names: Vec<_> = names.cloned().collect();
     // Only the command line says what is approved.
     let is_flag = config.source(settings::GROUP) == Some(&Source::Flag);
-    let found = match (config.text(settings::GROUP).filter(|_| is_flag), &names[..]) {
+    let found = match (config.text(settings::GROUP).filter(|_| is_flag), names) {
         (Some(group), []) => runs::held_in_group(cluster, group, author).await,
-        (None, [_, ..]) => runs::held(cluster, &names, author).await,
+        (None, [_, ..]) => runs::held(cluster, names, author).await,
         _ => {
             let text = "name either jobs or a --group; `aedile status` lists the held runs";
             return Err(refused(text));

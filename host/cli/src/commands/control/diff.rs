@@ -1,14 +1,12 @@
 //! `aedile plugin diff`: compares two revisions.
 
-use aedile_ops::differences;
-use aedile_ops::{Difference, format};
+use aedile_ops::{Difference, check_name, differences, format};
 use aedile_runtime::control::{self, Revision, unreadable};
 use aedile_state::State;
-use clap::ArgMatches;
 use serde_json::json;
 
 use super::changes::{self, cell};
-use super::{name, refused};
+use super::refused;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -16,16 +14,20 @@ use crate::output::table::{Align, Table};
 use crate::{commands, output, settings};
 
 /// Prints the differences between two revisions.
-pub(crate) async fn diff(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
+pub(crate) async fn diff(
+    config: &Config,
+    name: &str,
+    one: Option<u64>,
+    other: Option<u64>,
+) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
     let state = &commands::read_state(config).await?;
     let newest = match control::latest(state, name) {
         None => return Err(refused(format!("`{name}` was never deployed"))),
         Some(Ok(revision)) => revision.number,
         Some(Err(damaged)) => damaged.number.unwrap_or_default(),
     };
-    let other = leaf.get_one("other").copied().unwrap_or(newest);
-    let one = leaf.get_one("one").copied();
+    let other = other.unwrap_or(newest);
     let is_first = other <= control::first_number(state, name);
     let one = one.unwrap_or_else(|| if is_first { 0 } else { other - 1 });
     // The oldest revision has no predecessor.

@@ -1,7 +1,6 @@
 //! `aedile export`: prints the deployed jobs as a jobs file.
 
 use aedile_ops::jobs::{Export, Selection};
-use clap::ArgMatches;
 
 use super::flags::locate;
 use super::refused;
@@ -12,17 +11,11 @@ use crate::output::{self, stderr};
 use crate::{commands, settings};
 
 /// Prints the file, and warns of what it cannot express.
-pub(crate) async fn export_jobs(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let names: Vec<String> = leaf
-        .get_many("names")
-        .into_iter()
-        .flatten()
-        .cloned()
-        .collect();
+pub(crate) async fn export_jobs(config: &Config, names: &[String]) -> anyhow::Result<Exit> {
     let selection = match (config.text(settings::GROUP), names.is_empty()) {
         (Some(_), false) => return Err(refused("name either jobs or a --group, not both")),
         (Some(group), true) => Selection::Group(group.to_owned()),
-        (None, false) => Selection::Names(names),
+        (None, false) => Selection::Names(names.to_vec()),
         (None, true) => Selection::All,
     };
     let export = Export::read(&commands::database(config)?, &selection).await;

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use aedile_ops::{Author, Error, Grants, Settings};
-use clap::ArgMatches;
 use serde_json::{Map, Value};
 
 use super::{input, refused};
@@ -33,13 +32,10 @@ pub(crate) fn locate(config: &Config) -> impl Fn(Error) -> anyhow::Error {
 }
 
 /// All values of a repeatable flag, split at commas.
-pub(super) fn values(
-    leaf: &ArgMatches,
-    Setting { name, .. }: Setting,
-) -> anyhow::Result<Vec<String>> {
-    let not_utf8 = || refused(format!("--{name}: the value is not UTF-8"));
+pub(super) fn values(config: &Config, setting: Setting) -> anyhow::Result<Vec<String>> {
+    let not_utf8 = || refused(format!("--{}: the value is not UTF-8", setting.name));
     let mut values = Vec::new();
-    for value in leaf.try_get_raw(name).ok().flatten().into_iter().flatten() {
+    for value in config.each(setting) {
         let parts = value.to_str().ok_or_else(not_utf8)?.split(',');
         values.extend(parts.map(|part| part.trim().to_owned()));
     }
@@ -68,13 +64,13 @@ pub(super) fn wait(config: &Config) -> Result<Duration, ConfigError> {
 }
 
 /// Reads `--grant` and `--kv-prefix`.
-pub(crate) fn grants(leaf: &ArgMatches) -> anyhow::Result<Grants> {
-    let names = values(leaf, settings::GRANT)?;
-    Ok(Grants::new(names, values(leaf, settings::KV_PREFIX)?))
+pub(crate) fn grants(config: &Config) -> anyhow::Result<Grants> {
+    let names = values(config, settings::GRANT)?;
+    Ok(Grants::new(names, values(config, settings::KV_PREFIX)?))
 }
 
 /// Reads the flags for a plugin's schedule, limits, lease and configuration.
-pub(crate) fn plugin_settings(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Settings> {
+pub(crate) fn plugin_settings(config: &Config) -> anyhow::Result<Settings> {
     let text = |flag| config.text(flag).map(str::to_owned);
     let switch = |flag| config.text(flag).map(|_| config.switch(flag)).transpose();
     let mut set = Settings::default();
@@ -87,7 +83,7 @@ pub(crate) fn plugin_settings(config: &Config, leaf: &ArgMatches) -> anyhow::Res
     set.idempotent = switch(settings::IDEMPOTENT)?;
     set.fenced = switch(settings::FENCED)?;
     set.lease = text(settings::LEASE);
-    for limit in values(leaf, settings::LIMIT)? {
+    for limit in values(config, settings::LIMIT)? {
         let Some((name, value)) = limit.split_once('=') else {
             let text = format!("--limit {limit}: write NAME=VALUE, such as memory=32MiB");
             return Err(refused(text));

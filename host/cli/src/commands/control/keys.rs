@@ -1,15 +1,16 @@
 //! `aedile plugin keys`.
 
+use std::ffi::OsStr;
 use std::io::{self, Read as _};
 
 use aedile_ops::keys::{KeyChange, KeyList, Keys, MAX_VALUE_BYTES};
 use aedile_ops::standalone::{Effect, log_notice};
-use aedile_ops::{Outcome, format, with_log};
+use aedile_ops::{Outcome, check_name, format, with_log};
+use aedile_state::State;
 use anyhow::Context as _;
-use clap::ArgMatches;
 use serde_json::json;
 
-use super::name;
+use crate::args::KeysCommand;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
@@ -17,27 +18,36 @@ use crate::output::table::{Align, Table};
 use crate::{output, settings};
 
 /// Runs `aedile plugin keys ACTION`.
-pub(crate) async fn keys(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
-    let json = config.switch(settings::JSON)?;
-    let key = || crate::text(leaf, "key").to_owned();
-    let (change, done) = match action {
-        "set" => (
-            KeyChange::Set(key(), value(leaf)?),
-            format!("set the key `{}` of {name}", key()),
-        ),
-        "delete" => (
-            KeyChange::Delete(key()),
-            format!("deleted the key `{}` of {name}", key()),
-        ),
-        "set-version" => {
-            let version = *leaf.get_one("number").context("the version is missing")?;
-            (
-                KeyChange::SetVersion(version),
-                format!("set the state version of {name} to {version}"),
-            )
+pub(crate) async fn keys(config: &Config, command: &KeysCommand) -> anyhow::Result<Exit> {
+    match command {
+        KeysCommand::List { name, prefix } => {
+            list(config, name, prefix.as_deref().unwrap_or_default()).await
         }
-        _ => return read(config, name, action, &key()).await,
+        KeysCommand::Get { name, key } => get(config, name, key).await,
+        KeysCommand::Set { name, key, value } => {
+            write(
+                config,
+                name,
+                KeyChange::Set(key.clone(), read_value(value)?),
+            )
+            .await
+        }
+        KeysCommand::Delete { name, key } => {
+            write(config, name, KeyChange::Delete(key.clone())).await
+        }
+        KeysCommand::SetVersion { name, number } => {
+            write(config, name, KeyChange::SetVersion(*number)).await
+        }
+    }
+}
+
+async fn write(config: &Config, name: &str, change: KeyChange) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
+    let json = config.switch(settings::JSON)?;
+    let done = match &change {
+        KeyChange::Set(key, _) => format!("set the key `{key}` of {name}"),
+        KeyChange::Delete(key) => format!("deleted the key `{key}` of {name}"),
+        KeyChange::SetVersion(version) => format!("set the state version of {name} to {version}"),
     };
     let cluster = commands::database(config)?;
     let outcome = with_log(&cluster, async |log| {
@@ -54,11 +64,7 @@ pub(crate) async fn keys(config: &Config, leaf: &ArgMatches, action: &str) -> an
     Ok(Exit::Ok)
 }
 
-fn value(leaf: &ArgMatches) -> anyhow::Result<Vec<u8>> {
-    let given = leaf
-        .get_raw("value")
-        .and_then(Iterator::last)
-        .unwrap_or_default();
+fn read_value(given: &OsStr) -> anyhow::Result<Vec<u8>> {
     if given != "-" {
         return Ok(given.as_encoded_bytes().to_vec());
     }
@@ -70,20 +76,39 @@ fn value(leaf: &ArgMatches) -> anyhow::Result<Vec<u8>> {
     Ok(value)
 }
 
-async fn read(config: &Config, name: &str, action: &str, key: &str) -> anyhow::Result<Exit> {
-    let json = config.switch(settings::JSON)?;
+/// The state with the keys of a job, which must exist.
+async fn read_state(config: &Config, name: &str) -> anyhow::Result<State> {
+    let name = check_name(name)?;
     let (view, nodes) = commands::with_reader(config, async |reader| {
         Ok((reader.view().await?, reader.nodes().await?))
     })
     .await?;
-    let keys = Keys::new(&view.state, name)?;
-    keys.require_plugin(&nodes)?;
-    match action {
-        "get" if json => output::json(&keys.get(key)?)?,
-        "get" => output::bytes(&keys.get(key)?.value),
-        _ if json => output::json(&keys.list(key, None, usize::MAX))?,
-        _ if config.switch(settings::EVERY)? => print(&keys.list(key, None, usize::MAX)),
-        _ => print(&keys.list(key, None, LISTED)),
+    Keys::new(&view.state, name)?.require_plugin(&nodes)?;
+    Ok(view.state)
+}
+
+async fn get(config: &Config, name: &str, key: &str) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let state = read_state(config, name).await?;
+    let entry = Keys::new(&state, name)?.get(key)?;
+    if json {
+        output::json(&entry)?;
+    } else {
+        output::bytes(&entry.value);
+    }
+    Ok(Exit::Ok)
+}
+
+async fn list(config: &Config, name: &str, prefix: &str) -> anyhow::Result<Exit> {
+    let json = config.switch(settings::JSON)?;
+    let state = read_state(config, name).await?;
+    let lists_all = json || config.switch(settings::EVERY)?;
+    let limit = if lists_all { usize::MAX } else { LISTED };
+    let list = Keys::new(&state, name)?.list(prefix, None, limit);
+    if json {
+        output::json(&list)?;
+    } else {
+        print(&list);
     }
     Ok(Exit::Ok)
 }

@@ -27,7 +27,6 @@ pub(crate) use write::{change, export};
 
 use aedile_ops::{Author, Change, Cluster, Edit, Report};
 use aedile_runtime::control;
-use clap::ArgMatches;
 
 use crate::config::Config;
 use crate::settings::Setting;
@@ -55,11 +54,6 @@ pub(crate) fn masked(mut report: Report) -> Report {
         *note = output::diagnostic(note);
     }
     report
-}
-
-/// The command's plugin name argument.
-fn name(leaf: &ArgMatches) -> Result<&str, aedile_ops::Error> {
-    aedile_ops::check_name(leaf.get_one::<String>("name").map_or("", String::as_str))
 }
 
 /// The configured cluster. The settings for new modules must be valid only if `change` has one,

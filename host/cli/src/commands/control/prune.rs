@@ -2,12 +2,11 @@
 
 use std::num::NonZeroU64;
 
-use aedile_ops::format;
 use aedile_ops::removal::{PrunedModules, Purge, prune_with_modules};
-use clap::ArgMatches;
+use aedile_ops::{check_name, format};
 use serde_json::json;
 
-use super::{cluster, flags, name, refused};
+use super::{cluster, flags, refused};
 use crate::commands::LISTED;
 use crate::commands::uninstall::amounts;
 use crate::config::Config;
@@ -16,8 +15,8 @@ use crate::output::stderr;
 use crate::{output, settings};
 
 /// Deletes a plugin's oldest revisions.
-pub(crate) async fn prune(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
+pub(crate) async fn prune(config: &Config, name: &str) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
     let json = config.switch(settings::JSON)?;
     let dry_run = config.switch(settings::DRY_RUN)?;
     let is_confirmed = config.switch(settings::YES)?;

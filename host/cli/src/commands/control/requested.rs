@@ -8,12 +8,11 @@ use aedile_ops::runs::{
     self, Declared, Requested, RequestedRun, RunState, RunTarget, WaitKind, WaitReason,
     follow_request,
 };
-use aedile_ops::{Cluster, format};
+use aedile_ops::{Cluster, check_name, format};
 use aedile_runtime::{Items, join_clauses};
-use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{activity, cluster, flags, name};
+use super::{activity, cluster, flags};
 use crate::commands::{self, LISTED};
 use crate::config::{Config, Source};
 use crate::exit::Exit;
@@ -34,9 +33,9 @@ pub(super) fn timeout(config: &Config) -> anyhow::Result<Duration> {
 }
 
 /// `aedile plugin run`.
-pub(crate) async fn run(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn run(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let target = RunTarget::New {
-        plugin: name(leaf)?,
+        plugin: check_name(name)?,
         input: config.text(settings::INPUT),
         author: &flags::author(config)?,
         force: config.switch(settings::FORCE)?,

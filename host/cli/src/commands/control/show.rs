@@ -3,17 +3,16 @@
 use aedile_log::NodeRecord;
 use aedile_ops::overview::{Candidate, Overview, PluginVersions};
 use aedile_ops::runs::HeldRun;
-use aedile_ops::{Cluster, Listing, Subject, format, rollout};
+use aedile_ops::{Cluster, Listing, Subject, check_name, format, rollout};
 use aedile_runtime::control::{
     self, Damaged, Membership, ModuleRef, Record, Revision, awaited_promotion, latest_number,
     state_version, why_unproven,
 };
 use aedile_runtime::{Heartbeat, PluginStatus, Wanted, WantedState};
 use aedile_state::State;
-use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use super::{changes, cluster, name, refused, render};
+use super::{changes, cluster, refused, render};
 use crate::commands::status::word;
 use crate::commands::{self, LISTED};
 use crate::config::Config;
@@ -23,8 +22,8 @@ use crate::output::table::{Align, Table};
 use crate::{output, settings};
 
 /// Show one plugin.
-pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
+pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
     let overview = commands::read_overview(config).await?;
     let (view, now) = (&overview.view, overview.now);
     let in_cluster = overview.plugin(name);
@@ -367,8 +366,8 @@ fn desired(Wanted { number, state, .. }: &Wanted) -> String {
 }
 
 /// List the revisions of a plugin.
-pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
+pub(crate) async fn history(config: &Config, name: &str) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
     let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
     let (view, now) = commands::read_view(config).await?;
     let mut all = control::history(&view.state, name);

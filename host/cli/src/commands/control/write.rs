@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use aedile_ops::controls::STOP_TIMEOUT;
-use aedile_ops::{Change, Draft, Edit, Error, Grants, rollout, split_grants};
+use aedile_ops::{Change, Draft, Edit, Error, Grants, check_name, rollout, split_grants};
 use anyhow::Context as _;
-use clap::ArgMatches;
 use serde_json::json;
 
 use super::flags::{self, locate};
-use super::{cluster, confirm, input, masked, name, refused, render};
+use super::{cluster, confirm, input, masked, refused, render};
+use crate::args::ChangeCommand;
 use crate::commands::settings_file;
 use crate::config::Config;
 use crate::exit::Exit;
@@ -17,17 +17,12 @@ use crate::output::{self, progress};
 use crate::settings;
 
 /// Runs `aedile plugin ACTION` for each action that writes a revision.
-pub(crate) async fn change(
-    config: &Config,
-    leaf: &ArgMatches,
-    action: &str,
-) -> anyhow::Result<Exit> {
+pub(crate) async fn change(config: &Config, command: &ChangeCommand) -> anyhow::Result<Exit> {
     let author = flags::author(config)?;
     let timeout = flags::wait(config)?;
     let json = config.switch(settings::JSON)?;
-    let takes_yes = matches!(action, "deploy" | "import" | "set" | "rollback");
-    let needs_consent = takes_yes && !config.switch(settings::YES)?;
-    let change = parse(config, leaf, action).await?;
+    let needs_consent = command.needs_consent() && !config.switch(settings::YES)?;
+    let change = parse(config, command).await?;
     let cluster = cluster(config, Some(&change))?;
     let clock = &cluster.clock;
     let dry_run = config.switch(settings::DRY_RUN)?;
@@ -62,8 +57,8 @@ pub(crate) async fn change(
     };
     let mut document = json!(report);
     let mut exit = Exit::Ok;
-    if action == "deploy" {
-        settings_file::warn_if_overlooked(config, path(leaf, "file"), &report.plugin);
+    if let ChangeCommand::Deploy { module } = command {
+        settings_file::warn_if_overlooked(config, Path::new(module), &report.plugin);
     }
     if let Some(file) = &report.settings_file {
         document["settings_file"] = json!(file);
@@ -126,61 +121,63 @@ async fn obtain_consent(draft: &mut Draft<'_>, can_ask: bool) -> anyhow::Result<
     )))
 }
 
-async fn parse(config: &Config, leaf: &ArgMatches, action: &str) -> anyhow::Result<Change> {
-    let name = || name(leaf).map(str::to_owned);
-    let grants = || {
-        let names = leaf.get_many::<String>("grants").into_iter().flatten();
-        Grants::new(
-            names.flat_map(|list| split_grants(list)).collect(),
-            Vec::new(),
-        )
+async fn parse(config: &Config, command: &ChangeCommand) -> anyhow::Result<Change> {
+    let (name, edit) = match command {
+        ChangeCommand::Deploy { module } => return deploy(config, Path::new(module)).await,
+        ChangeCommand::Import { file } => return import(config, file),
+        ChangeCommand::Set { name } => {
+            let name = check_name(name)?.to_owned();
+            return Ok(Change::Set(name, flags::plugin_settings(config)?));
+        }
+        ChangeCommand::Reset { name } => return Ok(Change::Reset(check_name(name)?.to_owned())),
+        ChangeCommand::Enable { name } => (name, Edit::Enable),
+        ChangeCommand::Disable { name } => (name, Edit::Disable),
+        ChangeCommand::Grant { name, grants } => (name, Edit::Grant(listed_grants(grants))),
+        ChangeCommand::Revoke { name, grants } => (name, Edit::Revoke(listed_grants(grants))),
+        ChangeCommand::Rollback { name } => (name, rollback(config)?),
+        ChangeCommand::Promote { name } => (name, Edit::Promote),
+        ChangeCommand::Withdraw { name } => (name, Edit::Withdraw),
+        ChangeCommand::Remove { name } => (name, Edit::Remove),
     };
-    let instance = config.text(settings::INSTANCE).map(str::to_owned);
-    Ok(match action {
-        "deploy" => {
-            let plugin_settings = flags::plugin_settings(config, leaf)?;
-            let mut deploy = input::module_or_job(config, path(leaf, "file")).await?;
-            (deploy.settings, deploy.grants) = (plugin_settings, flags::grants(leaf)?);
-            deploy.canary = flags::number(config, settings::CANARY)?;
-            deploy.settings_file = settings_file::for_deploy(config, path(leaf, "file"), &deploy)?;
-            (deploy.instance, deploy.force) = (instance, config.switch(settings::FORCE)?);
-            Change::Deploy(deploy)
-        }
-        "import" => {
-            let mut import = input::bundle(path(leaf, "bundle"), flags::grants(leaf)?)?;
-            (import.instance, import.force) = (instance, config.switch(settings::FORCE)?);
-            Change::Import(import)
-        }
-        "set" => Change::Set(name()?, flags::plugin_settings(config, leaf)?),
-        "reset" => Change::Reset(name()?),
-        "enable" => Change::Edit(name()?, Edit::Enable),
-        "disable" => Change::Edit(name()?, Edit::Disable),
-        "grant" => Change::Edit(name()?, Edit::Grant(grants())),
-        "revoke" => Change::Edit(name()?, Edit::Revoke(grants())),
-        "promote" => Change::Edit(name()?, Edit::Promote),
-        "withdraw" => Change::Edit(name()?, Edit::Withdraw),
-        "remove" => Change::Edit(name()?, Edit::Remove),
-        "rollback" => {
-            let to = flags::number(config, settings::REVISION)?;
-            if config.switch(settings::FORCE)? {
-                Change::Edit(name()?, Edit::ForceRollback(to))
-            } else {
-                Change::Edit(name()?, Edit::Rollback(to))
-            }
-        }
-        _ => anyhow::bail!("the command `plugin {action}` has no handler"),
-    })
+    Ok(Change::Edit(check_name(name)?.to_owned(), edit))
 }
 
-fn path<'a>(leaf: &'a ArgMatches, id: &str) -> &'a Path {
-    let value = leaf.get_raw(id).and_then(Iterator::last);
-    Path::new(value.unwrap_or_default())
+async fn deploy(config: &Config, module: &Path) -> anyhow::Result<Change> {
+    let job_settings = flags::plugin_settings(config)?;
+    let mut deploy = input::module_or_job(config, module).await?;
+    deploy.settings = job_settings;
+    deploy.grants = flags::grants(config)?;
+    deploy.canary = flags::number(config, settings::CANARY)?;
+    deploy.settings_file = settings_file::for_deploy(config, module, &deploy)?;
+    deploy.instance = config.text(settings::INSTANCE).map(str::to_owned);
+    deploy.force = config.switch(settings::FORCE)?;
+    Ok(Change::Deploy(deploy))
+}
+
+fn import(config: &Config, file: &Path) -> anyhow::Result<Change> {
+    let mut import = input::bundle(file, flags::grants(config)?)?;
+    import.instance = config.text(settings::INSTANCE).map(str::to_owned);
+    import.force = config.switch(settings::FORCE)?;
+    Ok(Change::Import(import))
+}
+
+fn rollback(config: &Config) -> anyhow::Result<Edit> {
+    let to = flags::number(config, settings::REVISION)?;
+    if config.switch(settings::FORCE)? {
+        Ok(Edit::ForceRollback(to))
+    } else {
+        Ok(Edit::Rollback(to))
+    }
+}
+
+fn listed_grants(lists: &[String]) -> Grants {
+    let names = lists.iter().flat_map(|list| split_grants(list));
+    Grants::new(names.collect(), Vec::new())
 }
 
 /// `aedile plugin export`.
-pub(crate) async fn export(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
-    let name = name(leaf)?;
-    let path = path(leaf, "bundle");
+pub(crate) async fn export(config: &Config, name: &str, path: &Path) -> anyhow::Result<Exit> {
+    let name = check_name(name)?;
     let json = config.switch(settings::JSON)?;
     if json && input::is_stdio(path) {
         let text = "--json and the bundle cannot both go to standard output: name a file";

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use aedile_runtime::TermStatus;
-use clap::ArgMatches;
 
 use super::{find, with_terms};
 use crate::commands::LISTED;
@@ -14,14 +13,14 @@ use crate::output::{self, format};
 use crate::settings;
 
 /// List the terms, newest first.
-pub(crate) async fn history(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn history(config: &Config, name: Option<&str>) -> anyhow::Result<Exit> {
     let (now, rows, mut terms) = with_terms(config).await?;
-    if let Some(name) = leaf.get_one::<String>("row") {
+    if let Some(name) = name {
         // A lease that is no longer used may still have a history.
-        if !terms.iter().any(|term| term.lease == *name) {
+        if !terms.iter().any(|term| term.lease == name) {
             find(&rows, name)?;
         }
-        terms.retain(|term| term.lease == *name);
+        terms.retain(|term| term.lease == name);
     }
     if config.switch(settings::JSON)? {
         output::json(&serde_json::json!({ "now": now, "terms": terms }))?;

@@ -13,7 +13,6 @@ use aedile_log::Reader;
 use aedile_ops::Error;
 use aedile_ops::controls::find_lease;
 use aedile_runtime::{LeaseStatus, TermStatus};
-use clap::ArgMatches;
 
 use crate::commands::control::refused;
 use crate::commands::{self, SHARED_LEASE};
@@ -49,12 +48,6 @@ async fn read_rows(reader: &Reader) -> anyhow::Result<(i64, Vec<LeaseStatus>)> {
     let now = reader.database_now().await?.0;
     let rows = reader.lease_rows().await?.into_iter();
     Ok((now, rows.map(|row| LeaseStatus::new(row, now)).collect()))
-}
-
-/// The lease named on the command line, or the shared lease.
-fn name(leaf: &ArgMatches) -> &str {
-    let name = leaf.get_one::<String>("row");
-    name.map_or(SHARED_LEASE, String::as_str)
 }
 
 /// Finds a lease by name, suggesting alternatives if it does not exist.
@@ -117,9 +110,9 @@ pub(crate) async fn ls(config: &Config) -> anyhow::Result<Exit> {
 }
 
 /// Show one lease, and its last terms.
-pub(crate) async fn show(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn show(config: &Config, name: Option<&str>) -> anyhow::Result<Exit> {
     let (now, rows, mut terms) = with_terms(config).await?;
-    let row = find(&rows, name(leaf))?;
+    let row = find(&rows, name.unwrap_or(SHARED_LEASE))?;
     terms.retain(|term| term.lease == row.name);
     terms.truncate(SHOWN_TERMS);
     if config.switch(settings::JSON)? {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use aedile_ops::controls::{StepDown, SteppedDown};
 use aedile_runtime::control::{COOL_DOWN, LONGEST_COOL_DOWN};
-use clap::ArgMatches;
 use serde::Serialize;
 
-use super::{name, with_hint};
+use super::with_hint;
+use crate::commands::SHARED_LEASE;
 use crate::commands::control::author;
 use crate::config::Config;
 use crate::exit::Exit;
@@ -25,12 +25,12 @@ struct Asked {
 }
 
 /// Asks the holder to release a lease.
-pub(crate) async fn step_down(config: &Config, leaf: &ArgMatches) -> anyhow::Result<Exit> {
+pub(crate) async fn step_down(config: &Config, name: Option<&str>) -> anyhow::Result<Exit> {
     let author = author(config, settings::WHY)?;
     let cluster = commands::database(config)?;
     let cool_down = config.duration(settings::COOL_DOWN, Duration::ZERO, LONGEST_COOL_DOWN)?;
     let mut request = StepDown::default();
-    name(leaf).clone_into(&mut request.lease);
+    name.unwrap_or(SHARED_LEASE).clone_into(&mut request.lease);
     request.cool_down = cool_down.unwrap_or(COOL_DOWN);
     let asked = cluster.controls(&author).step_down(&request).await;
     let SteppedDown {

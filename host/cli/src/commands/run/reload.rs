@@ -11,7 +11,6 @@ use aedile_runtime::{
     DatabaseAccess, DatabaseEntry, HttpAccess, HttpProxy, SecretAccess, SecretEntry, check_secrets,
     database_urls,
 };
-use clap::ArgMatches;
 use tokio::signal::unix::Signal;
 
 use crate::config::{Config, ConfigError};
@@ -104,7 +103,6 @@ async fn warn_of_unreadable_secrets(secrets: &SecretAccess) {
 
 /// Reloads on each `hangup`, and once the configuration's files have changed and stayed unchanged.
 pub(super) async fn follow(
-    leaf: &ArgMatches,
     config: &Config,
     mut access: Access,
     mut hangup: Option<&mut Signal>,
@@ -126,7 +124,7 @@ pub(super) async fn follow(
             continue;
         }
         loaded.clone_from(&seen);
-        match Config::load(leaf).and_then(|config| access.reload(&config)) {
+        match config.reload().and_then(|config| access.reload(&config)) {
             Ok(false) if !signalled => {}
             Ok(_) => {
                 tracing::info!(

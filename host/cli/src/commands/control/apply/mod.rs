@@ -15,7 +15,6 @@ use aedile_ops::jobs::{
 };
 use aedile_ops::rollout::Rollout;
 use aedile_ops::{Author, Connection, ErrorKind, describe, format};
-use clap::ArgMatches;
 
 use super::flags::{self, locate};
 use super::{cluster, confirm, input, or_default, prepare_deploys, refused};
@@ -64,8 +63,8 @@ struct Request<'a> {
 }
 
 /// Plans the file, shows the plan, and applies it if the operator agrees.
-pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> anyhow::Result<Exit> {
-    let request = Request::new(config, leaf, path)?;
+pub(crate) async fn apply(config: &Config, path: &Path) -> anyhow::Result<Exit> {
+    let request = Request::new(config, path)?;
     let file = match JobsFile::parse(&read(path)?) {
         Ok(file) => file,
         Err(mistakes) => return request.refuse(mistakes),
@@ -89,13 +88,13 @@ pub(crate) async fn apply(config: &Config, leaf: &ArgMatches, path: &Path) -> an
 }
 
 impl<'a> Request<'a> {
-    fn new(config: &'a Config, leaf: &ArgMatches, path: &'a Path) -> anyhow::Result<Self> {
+    fn new(config: &'a Config, path: &'a Path) -> anyhow::Result<Self> {
         let (mode, timeout) = (Mode::of(config)?, flags::wait(config)?);
         let is_given = config.text(settings::WAIT).is_some() && !timeout.is_zero();
         let mut options = ApplyOptions::default();
-        options.grants = flags::grants(leaf)?;
-        options.redeploy = flags::values(leaf, settings::REDEPLOY)?;
-        options.adopt_from = flags::values(leaf, settings::ADOPT_FROM)?;
+        options.grants = flags::grants(config)?;
+        options.redeploy = flags::values(config, settings::REDEPLOY)?;
+        options.adopt_from = flags::values(config, settings::ADOPT_FROM)?;
         options.prune = config.switch(settings::PRUNE)?;
         options.removal_timeout = is_given.then_some(timeout);
         options.force = config.switch(settings::FORCE)?;
