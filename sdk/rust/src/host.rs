@@ -205,20 +205,26 @@ pub trait Commands {
     /// Destructive: seals and deletes a name, unless its streams have moved past `ends`.
     /// Needs the grant `streams.delete-at`.
     fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError>;
+}
 
+/// Requests to the HTTP origins that the node lists for the job.
+pub trait Http {
     /// Sends a request to an origin that the operator has listed. Delivery is at least once.
     /// Needs the grant `http.send`.
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError>;
 
-    /// Like [`Commands::http_send`], with options for redirects and compressed bodies.
+    /// Like [`Http::http_send`], with options for redirects and compressed bodies.
     /// Needs the grant `http.send`.
     fn http_exchange(
         &mut self,
         request: &Request,
         options: HttpOptions,
     ) -> Result<Exchanged, CallError>;
+}
 
-    /// A database's dialect. [`sql::Database`] wraps this and the following functions.
+/// Statements on the databases that the node lists for the job. [`sql::Database`] wraps these calls.
+pub trait Sql {
+    /// A database's dialect.
     /// Needs the grant `sql.query`.
     fn sql_dialect(&self, database: &str) -> Result<String, sql::Error>;
 
@@ -381,7 +387,7 @@ pub trait Metrics {
 }
 
 /// The complete host API, passed to [`Plugin::run`](crate::Plugin::run).
-pub trait Host: Job + Logging + State + Commands + Storage + Metrics {
+pub trait Host: Job + Logging + State + Commands + Storage + Metrics + Http + Sql {
     /// Decodes the key `aedile/kv/<plugin>/<name>` as it was when the tick began.
     /// Needs the grant `state`.
     fn get_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure>
@@ -412,4 +418,4 @@ pub trait Host: Job + Logging + State + Commands + Storage + Metrics {
     }
 }
 
-impl<T: Job + Logging + State + Commands + Storage + Metrics> Host for T {}
+impl<T: Job + Logging + State + Commands + Storage + Metrics + Http + Sql> Host for T {}

@@ -6,7 +6,7 @@ use crate::bindings::aedile::maintenance::{
     backup, bucket, commands, health, http, job, labeled_metrics, logging, metrics, nodes, records,
     run, secrets, sql as raw_sql, state, storage, streams, uploads, versions,
 };
-use crate::host::{Commands, Job, Logging, Metrics, State, Storage};
+use crate::host::{Commands, Http, Job, Logging, Metrics, Sql, State, Storage};
 use crate::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, LogIndex,
@@ -201,9 +201,13 @@ impl Commands for Imports {
     fn delete_named_at(&mut self, name: &str, ends: &[StreamEnd]) -> Result<Answer, CallError> {
         streams::delete_at(name, ends)
     }
+}
+
+impl Http for Imports {
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         http::send(request)
     }
+
     fn http_exchange(
         &mut self,
         request: &Request,
@@ -211,9 +215,13 @@ impl Commands for Imports {
     ) -> Result<Exchanged, CallError> {
         http::exchange(request, options)
     }
+}
+
+impl Sql for Imports {
     fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
         Ok(raw_sql::dialect(database)?)
     }
+
     fn sql_query(
         &self,
         database: &str,
@@ -222,9 +230,11 @@ impl Commands for Imports {
     ) -> Result<sql::ResultSet, sql::Error> {
         Ok(raw_sql::query(database, statement, parameters)?)
     }
+
     fn sql_begin(&mut self, database: &str, key: Option<&str>) -> Result<sql::Start, sql::Error> {
         Ok(raw_sql::begin(database, key)?)
     }
+
     fn sql_execute(
         &mut self,
         database: &str,
@@ -233,12 +243,15 @@ impl Commands for Imports {
     ) -> Result<sql::ResultSet, sql::Error> {
         Ok(raw_sql::execute(database, statement, parameters)?)
     }
+
     fn sql_commit(&mut self, database: &str, stored: &[u8]) -> Result<(), sql::Error> {
         Ok(raw_sql::commit(database, stored)?)
     }
+
     fn sql_rollback(&mut self, database: &str) -> Result<(), sql::Error> {
         Ok(raw_sql::rollback(database)?)
     }
+
     fn sql_autocommit(
         &mut self,
         database: &str,

@@ -69,7 +69,7 @@ pub mod value;
 
 pub use crate::error::Error;
 pub use crate::fingerprint::fingerprint;
-pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
+pub use crate::host::{Commands, Host, Http, Job, Logging, Metrics, Sql, State, Storage};
 pub use crate::new_records::NewRecords;
 pub use crate::new_records_with::NewRecordsWith;
 pub use crate::plugin::Plugin;

@@ -9,10 +9,10 @@ use aedile_clock::{BootInstant, SharedClock};
 use aedile_engine::{Call, Host};
 use aedile_plugin::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Commands, Compaction,
-    Copied, Counts, DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, Job, JobHealth,
+    Copied, Counts, DeleteOutcome, Exchanged, Extent, HostError, Http, HttpOptions, Job, JobHealth,
     KvEntry, Level, Logging, Mark, Metrics, NewRecord, Node, NodeStatus, Object, Put,
     ReadableStream, ReclaimedParts, RecordPage, Request, Reservation, Response, RunInfo, RunTotals,
-    RunTrigger, State, Storage, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
+    RunTrigger, Sql, State, Storage, Stored, Stream, StreamAt, StreamCursor, StreamDescription,
     StreamEnd, StreamObject, StreamUsage, Sweep, Transfer, Trim, Upload, UploadPage, Version,
     VersionPage, sql,
 };
@@ -209,8 +209,18 @@ impl Commands for Native {
     uncalled! {
         fn delete_named_streams(&mut self, _: &[String]) -> Result<Vec<Answer>, CallError>;
         fn delete_named_at(&mut self, _: &str, _: &[StreamEnd]) -> Result<Answer, CallError>;
+    }
+}
+
+impl Http for Native {
+    uncalled! {
         fn http_send(&mut self, _: &Request) -> Result<Response, CallError>;
         fn http_exchange(&mut self, _: &Request, _: HttpOptions) -> Result<Exchanged, CallError>;
+    }
+}
+
+impl Sql for Native {
+    uncalled! {
         fn sql_dialect(&self, _: &str) -> Result<String, sql::Error>;
         fn sql_query(&self, _: &str, _: &str, _: &[sql::Value]) -> Result<sql::ResultSet, sql::Error>;
         fn sql_begin(&mut self, _: &str, _: Option<&str>) -> Result<sql::Start, sql::Error>;

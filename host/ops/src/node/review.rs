@@ -236,10 +236,14 @@ pub(crate) fn prefixes<'a>(builtins: &'a [Builtin], kind: &str) -> Vec<(&'a str,
             .and_then(|manifest| manifest.config_schema)
             .unwrap_or_default();
         for (name, value) in &builtin.settings.config {
- let listed = annotated(&schema["properties"][name], value, kind);
- found.extend(listed.into_iter().map(|prefix| (builtin.name.as_str(), prefix)));
- }
-}
+            let listed = annotated(&schema["properties"][name], value, kind);
+            found.extend(
+                listed
+                    .into_iter()
+                    .map(|prefix| (builtin.name.as_str(), prefix)),
+            );
+        }
+    }
     found
 }
 

@@ -1,13 +1,12 @@
-//! The test host's `Commands` and `Storage` implementations.
+//! The test host's `Commands`, `Http`, `Sql` and `Storage` implementations.
 
 use super::{CALL_BYTES, Call, Host, external};
-use crate::Archive;
-use crate::host::{Commands, Job, Storage};
+use crate::host::{Commands, Http, Job, Sql, Storage};
 use crate::{
-    Answer, AppendError, BucketEntry, CallError, Compaction, Copied, DeleteOutcome, ErrorKind,
-    Exchanged, HostError, HttpOptions, NewRecord, ObjectId, Operation, Put, ReclaimedParts,
-    RecordPage, Refusal, Request, Response, Stored, StreamAt, StreamEnd, StreamId, Sweep, Transfer,
-    Trim, Upload, UploadPage, Version, VersionPage, json, sql,
+    Answer, AppendError, Archive, BucketEntry, CallError, Compaction, Copied, DeleteOutcome,
+    ErrorKind, Exchanged, HostError, HttpOptions, NewRecord, ObjectId, Operation, Put,
+    ReclaimedParts, RecordPage, Refusal, Request, Response, Stored, StreamAt, StreamEnd, StreamId,
+    Sweep, Transfer, Trim, Upload, UploadPage, Version, VersionPage, json, sql,
 };
 
 const KEY_BYTES: usize = 1024;
@@ -320,7 +319,9 @@ impl Commands for Host {
         });
         Ok(answers.remove(0))
     }
+}
 
+impl Http for Host {
     fn http_send(&mut self, request: &Request) -> Result<Response, CallError> {
         let result = self.check().map(|()| self.external().respond(request));
         let may_be_carried_out = match &result {
@@ -344,7 +345,9 @@ impl Commands for Host {
             redirected_to: Vec::new(),
         })
     }
+}
 
+impl Sql for Host {
     fn sql_dialect(&self, database: &str) -> Result<String, sql::Error> {
         self.on_database(database, |fake| Ok(fake.dialect.as_str().to_owned()))
     }

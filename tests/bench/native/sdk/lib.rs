@@ -12,7 +12,7 @@ mod json;
 mod plugin;
 
 pub use crate::error::Error;
-pub use crate::host::{Commands, Host, Job, Logging, Metrics, State, Storage};
+pub use crate::host::{Commands, Host, Http, Job, Logging, Metrics, Sql, State, Storage};
 pub use crate::plugin::Plugin;
 
 pub use aedile_engine::wit::{
