@@ -26,7 +26,7 @@
 //!
 //! | Modules | Responsibility |
 //! |---|---|
-//! | `model` | Options, schedules, errors, status and report types |
+//! | `model` | Options, jobs' settings, schedules, errors, status and report types |
 //! | [`control`] | Revisions, holds, parked objects and lease requests |
 //! | `backend` | Live and dry-run execution, and the clients of other services |
 //! | [`archive`] | The backups' format, their replay and their comparison with a database |

@@ -1,5 +1,5 @@
 //! The grants that a deployed module requests. They are stored with each of its revisions, so that the
-//! log alone shows whether one can run. Releases up to 0.1.2 neither write nor read them.
+//! log alone shows whether one can run. Those of releases up to 0.1.2 lack them.
 
 use aedile_engine::Grant;
 use aedile_state::State;

@@ -25,7 +25,7 @@ use crate::scheduler::{Leader, LeaderIdentity, Pass, left_over};
 use crate::tasks::TermTasks;
 use crate::tasks::handover::RECORDING_LIMIT;
 
-/// The result of a single pass, with what the released [`Outcome`] has no field for.
+/// The result of a single pass, with details beyond its [`Outcome`].
 #[derive(Debug)]
 pub struct PassReport {
     /// How it ended.
