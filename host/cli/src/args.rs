@@ -239,6 +239,24 @@ mod tests {
     }
 
     #[test]
+    fn job_and_plugin_are_one_command() {
+        let parsed = |line: String| {
+            let (invocation, _) = parse(line.split(' ').map(Into::into).collect()).expect(&line);
+            format!("{invocation:?}")
+        };
+        for rest in [
+            "list",
+            "disable --wait nightly",
+            "keys set nightly position -1",
+        ] {
+            assert_eq!(
+                parsed(format!("aedile job {rest}")),
+                parsed(format!("aedile plugin {rest}"))
+            );
+        }
+    }
+
+    #[test]
     fn help_lists_every_exit_code() {
         let help = command().render_long_help().to_string();
         for code in exit::Exit::ALL {

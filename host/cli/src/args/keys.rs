@@ -10,7 +10,7 @@ use crate::settings as s;
 /// A command that reads or changes a job's stored state.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
-    /// List a plugin's keys and its state version
+    /// List a job's keys and its state version
     #[command(args = flags(&[s::META_URL, s::JSON]), arg = s::arg(&s::EVERY))]
     List {
         #[arg(help = NAME_HELP)]

@@ -48,6 +48,7 @@ mod tests {
             "aedile plugin grant --wait job state metrics",
             "aedile plugin grant job --wait state",
             "aedile plugin run --wait 2fa",
+            "aedile job run --wait nightly",
             "aedile apply --wait jobs.toml",
             "aedile approve --wait row-ttl.sessions",
         ] {

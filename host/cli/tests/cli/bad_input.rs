@@ -14,6 +14,7 @@ fn an_unknown_command_names_the_one_that_does_its_work() {
     for (typed, expected) in [
         (&["jobs"][..], "aedile status"),
         (&["plugin", "pause", "nightly"], "aedile plugin disable"),
+        (&["job", "pause", "nightly"], "aedile plugin disable"),
         (&["pause"], "aedile lease freeze"),
         (&["rollback", "nightly"], "aedile plugin rollback"),
         (&["plugin", "shwo"], "'show'"),

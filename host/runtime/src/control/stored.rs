@@ -89,3 +89,30 @@ impl Record {
         serde_json::from_slice(value).map_err(unreadable)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A stored revision, from its `settings` on.
+    const STORED: &str = r#""settings":"revision","requests":["state"],"run_limits":{"attempts":3},"idempotent_module":true,"group":"shop","action":"deploy","who":"ann","why":"","at_ms":5,"module":{"embedded":true},"version":"1.0.0","enabled":true,"fenced":false,"grants":["state"],"kv_prefixes":[],"schedule":{"cron":"@daily"},"config":{"big":18446744073709551615,"part":0.1},"limits":{"cpu_ms":50},"lease":null,"canary":0,"removed":false}"#;
+
+    #[test]
+    fn a_revision_is_written_as_it_is_read() {
+        let release = env!("CARGO_PKG_VERSION");
+        let text = format!(r#"{{"v":1,"release":"{release}",{STORED}"#);
+        let annex = Annex::parse(text.as_bytes());
+        let mut record = Record::decode(text.as_bytes()).expect("a record");
+        record.spec.run_limits = annex.run_limits.expect("limits");
+        assert_eq!(record.encode(annex), Ok(text.into_bytes()));
+    }
+
+    #[test]
+    fn a_field_of_a_later_release_does_not_hide_the_others() {
+        let text = format!(r#"{{"v":1,"not_exercised":"another form",{STORED}"#);
+        let annex = Annex::parse(text.as_bytes());
+        assert_eq!(annex.run_limits.and_then(|limits| limits.attempts), Some(3));
+        assert_eq!(annex.group.as_deref(), Some("shop"));
+        assert!(Record::decode(text.as_bytes()).is_ok());
+    }
+}
