@@ -61,7 +61,7 @@ impl Drop for Permit {
 fn network(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(peer) => Ipv6Addr::from_bits(peer.to_bits() >> 64 << 64).into(),
-        peer => peer,
+        peer @ IpAddr::V4(_) => peer,
     }
 }
 

@@ -145,7 +145,7 @@ impl From<ChangeError> for Problem {
         match error {
             ChangeError::Unknown(text) => Self::new(404, "unknown-plugin", text),
             ChangeError::Unreadable(text) => Self::conflict(text),
-            other => Self::conflict(other.to_string()),
+            other @ ChangeError::Refused(_) => Self::conflict(other.to_string()),
         }
     }
 }

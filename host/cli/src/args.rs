@@ -174,6 +174,7 @@ pub(crate) fn descendants(parent: &Command) -> Vec<(String, &Command)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings as s;
 
     #[test]
     fn the_command_line_is_consistent() {

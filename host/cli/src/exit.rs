@@ -165,7 +165,7 @@ impl From<ErrorKind> for Exit {
             ErrorKind::Storage => Self::Storage,
             ErrorKind::Plugin | ErrorKind::NotStopped => Self::Plugin,
             ErrorKind::Conflict => Self::Conflict,
-            _ => Self::Internal,
+            ErrorKind::Internal => Self::Internal,
         }
     }
 }

@@ -330,7 +330,7 @@ mod tests {
         let record = Record::new(Action::Deploy, module, "1.2.0".to_owned());
         let record = record.by(Action::Deploy, "ci@rack-4", "OPS-7");
         let error = Error::Conflict(Box::new(Conflict {
-            attempt: Report::draft("kv-ttl", 3, None, record.clone().into()),
+            attempt: Report::draft("kv-ttl", 3, None, record.clone()),
             winner: Ok(Revision { number: 4, record }),
         }));
         assert_eq!(error.kind(), ErrorKind::Conflict);

@@ -27,7 +27,7 @@ fn certificate_remedy(fault: Fault) -> &'static str {
             "renew the server's or its authority's certificate, or correct this machine's clock"
         }
         Fault::NotYetValid => "correct this machine's clock, or reissue the server's certificate",
-        _ => {
+        Fault::Other => {
             "reissue the server's certificate with a subjectAltName, extendedKeyUsage=serverAuth \
              and no unusual critical extension"
         }

@@ -138,7 +138,7 @@ async fn lagging_client_gets_a_conflict(kind: Kind) {
         .unwrap();
     let late = open(&database.url(), lagging()).await.unwrap();
     let mut stopped = deployed("ann", 'a');
-    stopped.enabled = false;
+    stopped.spec.enabled = false;
     let stopped = stopped.by(Action::Disable, "ann", "it deletes too early");
     control::write(&log, NAME, 1, stopped).await.unwrap();
     // It would undo, unseen, what was just done.
@@ -195,7 +195,7 @@ async fn invalid_revision_is_not_written(kind: Kind) {
     }
     let mut large = deployed("ann", 'a');
     let long = "x".repeat(300_000).into();
-    large.config.insert("a".to_owned(), long);
+    large.spec.config.insert("a".to_owned(), long);
     let ended = control::write(&log, NAME, 0, large).await;
     assert!(matches!(ended, Err(ControlError::TooLarge { .. })));
     assert_eq!(log.view().index, index, "something was appended");

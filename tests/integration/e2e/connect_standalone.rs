@@ -90,7 +90,7 @@ async fn no_filter_or_trigger_prints_a_stored_value(kind: Kind) {
              {trigger} EXECUTE FUNCTION audit()"
         ),
         Kind::Sqlite => format!("{trigger} BEGIN SELECT RAISE(ABORT, '{VALUE}'); END"),
-        _ => format!("{trigger} SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = '{VALUE}'"),
+        Kind::Mariadb => format!("{trigger} SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = '{VALUE}'"),
     };
     database.raw().await.unwrap().run(&trigger).await.unwrap();
     assert_silent(3, "enable");

@@ -2,8 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
-use aedile_clock::UnixMillis;
-use aedile_log::{LogOptions, NodeRecord};
+use aedile_log::LogOptions;
 use aedile_tests_admin::{Client, TOKEN};
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::databases::{Database, Kind};
@@ -121,7 +120,7 @@ async fn check_reports_each_login_on_mariadb() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deploy_names_the_nodes_that_cannot_serve_the_plugin() {
-    const NAMES: [&str; 5] = ["bare", "listing", "crowded", "watcher"];
+    const NAMES: [&str; 4] = ["bare", "listing", "crowded", "watcher"];
     let cli = PluginCli::new(Kind::Sqlite).await;
     let closed = Port::reserve().unwrap();
     let url = format!("postgres://jobs:{PASSWORD}@{}/app", closed.address());

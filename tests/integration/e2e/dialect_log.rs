@@ -61,8 +61,10 @@ async fn without_a_live_node_only_an_unused_sender_id_writes() {
     pico.stop().await;
     let (url, last) = (meta_url(&pico.url()), pico.last().await);
     let client = async |sender_id| {
-        let mut dialect = DialectOptions::default();
-        dialect.sender_id = sender_id;
+        let dialect = DialectOptions {
+            sender_id,
+            ..DialectOptions::default()
+        };
         Log::open_with(&url, LogOptions::default(), dialect, clock())
             .await
             .unwrap()

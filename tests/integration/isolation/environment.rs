@@ -117,7 +117,7 @@ impl TestEnvironment {
         // busy machine counts as theirs.
         let cpu = match expected {
             Expected::Ends("limit", "`cpu`") | Expected::Refused(_) => "200ms",
-            _ => "5s",
+            Expected::Ends(..) => "5s",
         };
         let grants: Vec<String> = Grant::all().map(|grant| format!("\"{grant}\"")).collect();
         let settings = format!(

@@ -118,7 +118,7 @@ fn pruning_keeps_the_rollback_target_and_never_reuses_a_number() {
     let stale = cluster.newest("job").unwrap().record;
     for ms in 102..=120 {
         cluster.revise("job", Action::Set, |job| {
-            job.schedule.interval_ms = Some(ms)
+            job.spec.schedule.interval_ms = Some(ms)
         });
     }
     cluster.put("aedile/plugin-good/job/0000000015", "1");

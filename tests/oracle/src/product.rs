@@ -49,6 +49,6 @@ fn rejection(theirs: &TheirRejection) -> Rejection {
         }
         TheirRejection::Redundant => Rejection::Redundant,
         TheirRejection::Unexpected { .. } => Rejection::Unexpected,
-        ref other => panic!("the format knows no such answer: {other:?}"),
+        TheirRejection::NoLiveNode => panic!("the format knows no such answer: {theirs:?}"),
     }
 }

@@ -91,8 +91,10 @@ enum Reply {
 
 impl Reply {
     fn changed(changed: u64) -> Self {
-        let mut rows = Rows::default();
-        rows.changed = changed;
+        let rows = Rows {
+            changed,
+            ..Rows::default()
+        };
         Self::Rows(rows)
     }
 }
@@ -209,14 +211,16 @@ impl Application {
         Ok(match text.split(' ').next() {
             Some("INSERT") => self.claim(session, statement, now),
             Some("SELECT") => {
-                let mut rows = Rows::default();
-                rows.rows = match &statement.parameters[..] {
-                    [Value::Text(key)] => vec![vec![self.data.keys[key].result.clone()]],
-                    [Value::Text(_), Value::Text(run_id)] => (self.data.keys.values())
-                        .filter(|claim| claim.run_id == *run_id)
-                        .map(|claim| vec![Value::Text(claim.key.clone())])
-                        .collect(),
-                    _ => panic!("neither a key nor an owner and a run: {statement:?}"),
+                let rows = Rows {
+                    rows: match &statement.parameters[..] {
+                        [Value::Text(key)] => vec![vec![self.data.keys[key].result.clone()]],
+                        [Value::Text(_), Value::Text(run_id)] => (self.data.keys.values())
+                            .filter(|claim| claim.run_id == *run_id)
+                            .map(|claim| vec![Value::Text(claim.key.clone())])
+                            .collect(),
+                        _ => panic!("neither a key nor an owner and a run: {statement:?}"),
+                    },
+                    ..Rows::default()
                 };
                 Reply::Rows(rows)
             }

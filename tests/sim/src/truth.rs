@@ -76,7 +76,9 @@ impl Truth {
             aedile_state::Dialect::Kafka => Dialect::Kafka,
             aedile_state::Dialect::Proposer => Dialect::Proposer,
             aedile_state::Dialect::Retention => Dialect::Retention,
-            other => panic!("the oracle does not know the dialect {other}"),
+            other @ aedile_state::Dialect::Auth => {
+                panic!("the oracle does not know the dialect {other}")
+            }
         });
         let mut truth = Self {
             below: (0, machine.clone()),

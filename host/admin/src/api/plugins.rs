@@ -116,7 +116,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             held: HeldRun::listed(state, &name),
             live,
             candidate,
-            newest: control::latest(state, &name).map(|found| Revision::new(found)),
+            newest: control::latest(state, &name).map(Revision::new),
             here: own.plugin(&name).cloned(),
             cluster: cluster.cloned(),
             settings: node.and_then(|node| RunningSettings::of(state, node, &name)),
@@ -174,10 +174,7 @@ pub(super) async fn history(
     let mut revisions = control::history(&state, &name);
     revisions.reverse();
     Ok(audience.show(History {
-        revisions: revisions
-            .into_iter()
-            .map(|found| Revision::new(found))
-            .collect(),
+        revisions: revisions.into_iter().map(Revision::new).collect(),
         plugin: name,
     }))
 }

@@ -228,7 +228,7 @@ impl From<Failure> for Problem {
             ErrorKind::Storage => Self::new(503, "storage", message),
             ErrorKind::Plugin => Self::new(422, "refused", message),
             ErrorKind::NotStopped => Self::new(504, "not-stopped", message),
-            _ => Self::new(500, "failed", message),
+            ErrorKind::Internal => Self::new(500, "failed", message),
         }
     }
 }

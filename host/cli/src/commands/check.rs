@@ -37,12 +37,14 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 /// Invalid settings count as unset here, so that the remaining checks can still run.
 fn node_settings(config: &Config) -> NodeSettings {
-    let mut node = NodeSettings::default();
-    node.url = config.meta_url().ok();
-    node.storage = config.storage().ok();
-    node.wal = config.wal().unwrap_or_default();
-    node.dialect = commands::dialect::options(config).unwrap_or_default();
-    node.services = config.services().unwrap_or_default();
+    let mut node = NodeSettings {
+        url: config.meta_url().ok(),
+        storage: config.storage().ok(),
+        wal: config.wal().unwrap_or_default(),
+        dialect: commands::dialect::options(config).unwrap_or_default(),
+        services: config.services().unwrap_or_default(),
+        ..NodeSettings::default()
+    };
     node.services.databases = config.databases().unwrap_or_else(|_| {
         DatabaseAccess::with_metadata_in_memory(config.database_entries().unwrap_or_default())
     });

@@ -12,8 +12,10 @@ use crate::settings;
 
 /// The configured dialect options.
 pub(crate) fn options(config: &Config) -> Result<DialectOptions, ConfigError> {
-    let mut options = DialectOptions::default();
-    options.trust = config.switch(settings::TRUST_DIALECT)?;
+    let mut options = DialectOptions {
+        trust: config.switch(settings::TRUST_DIALECT)?,
+        ..DialectOptions::default()
+    };
     if let Some(text) = config.text(settings::DIALECT) {
         let dialect = text.parse::<Dialect>();
         options.dialect =

@@ -208,7 +208,6 @@ pub(crate) async fn inspect(config: &Config, file: &Path) -> anyhow::Result<Exit
     let bytes = bytes(file)?;
     let found =
         supply::inspect(&bytes).with_context(|| format!("{} is refused", file.display()))?;
-    let engine = Engine::new(EngineOptions::default(), commands::clock())?;
     let state_version = found.manifest.state_version;
     if json {
         let mut document = as_json(&found);

@@ -59,7 +59,7 @@ pub(super) async fn open_with_retry(
                 waiting.say(part, reason);
                 StartupListener::Waiting(waiting)
             }
-            idle => idle,
+            idle @ StartupListener::Idle(_) => idle,
         };
         node.clock.sleep(pause).await;
         pause = (pause * 2).min(MAX_DELAY);

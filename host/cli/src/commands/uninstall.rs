@@ -11,9 +11,10 @@ use crate::{output, settings};
 /// Uninstalls, or previews that.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let mut request = Uninstall::default();
-    request.write = config.switch(settings::YES)?;
-    request.files = config.switch(settings::PURGE)?;
+    let request = Uninstall {
+        write: config.switch(settings::YES)?,
+        files: config.switch(settings::PURGE)?,
+    };
     let mut cluster = cluster(config, None)?;
     if request.files {
         cluster.storage = Some(config.storage()?);

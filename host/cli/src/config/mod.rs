@@ -425,8 +425,10 @@ impl Config {
 
     /// This executable compiles the large modules.
     pub(crate) fn compile(&self) -> aedile_engine::CompileOptions {
-        let mut options = aedile_engine::CompileOptions::default();
-        options.program = machine::own_executable();
+        let mut options = aedile_engine::CompileOptions {
+            program: machine::own_executable(),
+            ..aedile_engine::CompileOptions::default()
+        };
         if let Some(dir) = self.text(settings::CACHE_DIR) {
             match value::boolean(dir) {
                 Ok(true) => {}

@@ -330,7 +330,7 @@ pub(crate) fn added_destructive(previous: Option<&Record>, record: &Record) -> V
 fn credential_warnings(plugin: &str, record: &Record) -> Vec<String> {
     let builtin = match record.module {
         ModuleRef::Embedded => Some(module_of(plugin)),
-        _ => None,
+        ModuleRef::Stored(_) => None,
     };
     let mut warnings = Vec::new();
     for key in keys_with_tokens(&record.spec.config) {

@@ -301,7 +301,7 @@ fn coexistence(node: &NodeSettings, view: &View, leases: &[LeaseStatus], finding
     let stopped = match policy {
         LeasePolicy::Shared => return,
         LeasePolicy::Never => "node failover and sweeps",
-        _ => "token and TTL sweeps",
+        LeasePolicy::OnRequest => "token and TTL sweeps",
     };
     if let Some(row) = picomq_lease(leases).filter(|row| row.left_ms > 0 && !row.native) {
         let holder = &row.last_holder;

@@ -244,14 +244,16 @@ fn reach(
     let only_aedile_deletes = match policy {
         LeasePolicy::Shared => true,
         LeasePolicy::OnRequest => take_over,
-        _ => false,
+        LeasePolicy::Never => false,
     };
     let fix = match policy {
         LeasePolicy::Shared => "set --min-age to 24h or more, or enable bucket versioning",
         LeasePolicy::OnRequest => {
             "set --min-age to 24h or more with --take-over, or enable bucket versioning"
         }
-        _ => "enable bucket versioning, because PicoMQ's own cleaner deletes the rest at once",
+        LeasePolicy::Never => {
+            "enable bucket versioning, because PicoMQ's own cleaner deletes the rest at once"
+        }
     };
     let shared = "reaches only records in objects that a live stream shares, or in the trash";
     match versioned {

@@ -164,7 +164,7 @@ fn ownership(verdict: StoreVerdict, mode: Mode, findings: &mut Findings) {
             let fix = "expected on a new cluster: nodes verify the store before they delete";
             findings.warn(TOPIC, format!("unverified: {text}"), fix);
         }
-        verdict => {
+        verdict @ StoreVerdict::Refused(_) => {
             let text = verdict.refusal().unwrap_or_default();
             let fix = "Aedile deletes nothing until that is resolved, but PicoMQ can. If the \
                        database was lost or set back, stop every node, and do not start PicoMQ \

@@ -19,10 +19,11 @@ impl Controls<'_> {
         };
         let store = cluster.store()?;
         let wal = check::wal::open(cluster.wal.as_ref(), &store).await?;
-        let mut request = ConfirmStore::default();
-        request.who = self.author.who.clone();
-        request.why = self.author.why.clone();
-        request.alias = alias;
+        let request = ConfirmStore {
+            who: self.author.who.clone(),
+            why: self.author.why.clone(),
+            alias,
+        };
         let log = self.open().await?;
         let result = confirm_store(&log, &store, request).await;
         let view = log.view();

@@ -194,10 +194,9 @@ mod tests {
     }
 
     fn heartbeat(since: i64, numbers: Range<u64>, done: Option<u64>) -> Vec<(String, Activity)> {
-        let running = done.map(|done| {
-            let mut running = Running::default();
-            running.done = done;
-            running
+        let running = done.map(|done| Running {
+            done,
+            ..Running::default()
         });
         let end = json!({"since": since, "lines": numbers.end});
         let activity = json!({"running": running, "log": {"end": end, "lines": lines(numbers)}});

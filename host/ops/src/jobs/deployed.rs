@@ -44,7 +44,7 @@ impl KnownJob {
     pub(super) fn belongs_to(&self, group: Option<&str>) -> bool {
         match &self.membership {
             Membership::Member(own) | Membership::Pruned(own) => Some(own.as_str()) == group,
-            _ => false,
+            Membership::None => false,
         }
     }
 }

@@ -301,7 +301,7 @@ fn invalid(key: &str, reason: impl ToString) -> SettingsError {
 fn key_of(error: &SettingsError) -> &str {
     match error {
         SettingsError::UnknownKey { key, .. } | SettingsError::Value { key, .. } => key,
-        _ => "name",
+        SettingsError::Syntax(_) => "name",
     }
 }
 

@@ -150,9 +150,11 @@ async fn verify_store(reader: &Reader, view: &View, store: &Store) -> Result<(),
     let reason = match verify_store_with_reader(reader, view, store, &options).await? {
         StoreVerdict::Verified(_) | StoreVerdict::Damaged(_) => return Ok(()),
         StoreVerdict::Refused(reason) => reason,
-        _ => "nothing shows that the store belongs to this database; if it does, run `aedile \
+        StoreVerdict::Undetermined(_) => {
+            "nothing shows that the store belongs to this database; if it does, run `aedile \
               store confirm` first"
-            .to_owned(),
+                .to_owned()
+        }
     };
     Err(Error::Unsafe(format!(
         "nothing was removed: {reason}. If the database was lost or set back, do not confirm the \

@@ -225,7 +225,7 @@ async fn errors_quote_no_stored_value(kind: Kind) {
     let invalid = match kind {
         Kind::Postgres => "INSERT INTO account SELECT 3, name::int FROM token",
         Kind::Sqlite => "INSERT INTO account SELECT 3, json(name) FROM token",
-        _ => "INSERT INTO account SELECT 3, name FROM token",
+        Kind::Mariadb => "INSERT INTO account SELECT 3, name FROM token",
     };
     for sql in ["INSERT INTO token SELECT name FROM token", invalid] {
         let error = app.tick().autocommit(sql).await.unwrap_err();

@@ -122,8 +122,10 @@ impl Operator {
                 Change::Deploy(deploy)
             }
             Command::Set => {
-                let mut settings = Settings::default();
-                settings.config = setup::config(plugin, number).as_object().cloned();
+                let settings = Settings {
+                    config: setup::config(plugin, number).as_object().cloned(),
+                    ..Settings::default()
+                };
                 Change::Set(name, settings)
             }
             Command::Reschedule(timing) => Change::Set(name, timing.settings(number)),
@@ -173,8 +175,10 @@ impl Operator {
     }
 
     async fn step_down(&self, author: &Author) -> Result<(), Error> {
-        let mut request = StepDown::default();
-        request.cool_down = COOL_DOWN;
+        let request = StepDown {
+            cool_down: COOL_DOWN,
+            ..StepDown::default()
+        };
         let issued = self.model(|model| model.now);
         let result = self.cluster.controls(author).step_down(&request).await;
         self.model(|model| model.step_down_returned(issued));

@@ -1,7 +1,5 @@
 //! How the nodes and the operator are configured.
 
-use std::time::Duration;
-
 use aedile_runtime::{Builtin, JobSpec};
 use serde_json::{Value, json};
 

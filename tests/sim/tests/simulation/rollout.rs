@@ -340,7 +340,7 @@ fn a_failed_canary_is_rolled_back_after_a_removal_or_a_disable() {
         });
         let restored = sim.newest("cleaner").expect("a revision").record;
         assert!(
-            restored.enabled && restored.module.digest().is_none(),
+            restored.spec.enabled && restored.module.digest().is_none(),
             "{action}"
         );
     }

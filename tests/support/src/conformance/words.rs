@@ -229,7 +229,7 @@ pub fn outcome(outcome: &Outcome) -> Value {
                 }
                 Rejection::Redundant => json!({"err": "Redundant"}),
                 Rejection::Unexpected { .. } => json!({"err": "Unexpected"}),
-                other => json!({"err": format!("{other:?}")}),
+                other @ Rejection::NoLiveNode => json!({"err": format!("{other:?}")}),
             };
             fields["code"] = json!(rejection.code());
             fields

@@ -33,7 +33,7 @@ pub(crate) async fn bench(config: &Config, file: &Path) -> anyhow::Result<Exit> 
             .await
             .map_err(|error| match error {
                 MeasureError::Trial(error) => anyhow::Error::from(plugin.refused(file, error)),
-                other => other.into(),
+                other @ MeasureError::Engine(_) => other.into(),
             })?;
     if json {
         let mut report = serde_json::to_value(&measured)?;

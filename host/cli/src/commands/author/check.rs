@@ -43,7 +43,7 @@ pub(crate) async fn check(config: &Config, file: &Path) -> anyhow::Result<Exit> 
         ),
     }];
     all.push(grants(&manifest.grants));
-    let limit = subject.settings.limits.memory as u64;
+    let limit = subject.settings.limits.applied().memory as u64;
     all.push(CheckResult {
         what: "memory",
         ok: inspection.minimum_memory <= limit,
@@ -66,8 +66,10 @@ pub(crate) async fn check(config: &Config, file: &Path) -> anyhow::Result<Exit> 
         });
     }
     let prepared = environment::empty(&clock, engine)?;
-    let mut scenario = Scenario::default();
-    scenario.ticks = Some(1);
+    let scenario = Scenario {
+        ticks: Some(1),
+        ..Scenario::default()
+    };
     let services = Services::default();
     let tried = test_scenario(&prepared.environment, subject, 0, &services, scenario).await;
     let location = match &plugin.settings_file {

@@ -8,7 +8,6 @@ use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_ops::with_reader;
-use aedile_runtime::control::{Action, LimitChanges, ModuleRef, Record};
 use aedile_runtime::trial::{Subject, TestEnvironment};
 use aedile_runtime::{JobSpec, OrphanOptions, RunLimits};
 use aedile_storage::{Store, StoreOptions};

@@ -54,7 +54,10 @@ impl Loader {
         let interpreter = interpreter.context("the interpreter cannot be loaded")?;
         let interpreter = self.0.insert(interpreter);
         let source = json!({"source": script.source}).to_string();
-        match interpreter.validate_config(&source, &settings.limits).await {
+        match interpreter
+            .validate_config(&source, &settings.limits.applied())
+            .await
+        {
             Ok(Ok(())) => Ok(Loaded::Ready(Box::new(plugin))),
             Ok(Err(error)) => bail!("the source cannot be loaded: {error}"),
             Err(end) => {

@@ -119,14 +119,16 @@ pub(super) fn scenario(
     environment: &TestEnvironment,
     module: &str,
 ) -> anyhow::Result<Scenario> {
-    let mut scenario = Scenario::default();
-    scenario.input = config.text(settings::INPUT).map(str::to_owned);
-    scenario.ticks = config.count(settings::TICKS, 1, MAX_TICKS)?;
-    scenario.records = parse_file(config, settings::RECORDS, |file| {
-        TestRecords::parse(environment, file)
-    })?;
-    scenario.responses = parse_file(config, settings::RESPONSES, TestResponses::parse)?;
-    scenario.secrets = parse_file(config, settings::TEST_SECRETS, TestSecrets::parse)?;
+    let mut scenario = Scenario {
+        input: config.text(settings::INPUT).map(str::to_owned),
+        ticks: config.count(settings::TICKS, 1, MAX_TICKS)?,
+        records: parse_file(config, settings::RECORDS, |file| {
+            TestRecords::parse(environment, file)
+        })?,
+        responses: parse_file(config, settings::RESPONSES, TestResponses::parse)?,
+        secrets: parse_file(config, settings::TEST_SECRETS, TestSecrets::parse)?,
+        ..Scenario::default()
+    };
     if let Some(instance) = config.text(settings::INSTANCE) {
         let name = instance_name(module, instance);
         scenario.name = Some(name.map_err(|reason| config.invalid(settings::INSTANCE, reason))?);

@@ -73,16 +73,18 @@ pub(crate) fn grants(config: &Config) -> anyhow::Result<Grants> {
 pub(crate) fn plugin_settings(config: &Config) -> anyhow::Result<Settings> {
     let text = |flag| config.text(flag).map(str::to_owned);
     let switch = |flag| config.text(flag).map(|_| config.switch(flag)).transpose();
-    let mut set = Settings::default();
-    set.every = text(settings::INTERVAL);
-    set.cron = text(settings::CRON);
-    set.on_demand = switch(settings::ON_DEMAND)?;
-    set.jitter = text(settings::JITTER);
-    set.attempts = text(settings::ATTEMPTS);
-    set.deadline = text(settings::DEADLINE);
-    set.idempotent = switch(settings::IDEMPOTENT)?;
-    set.fenced = switch(settings::FENCED)?;
-    set.lease = text(settings::LEASE);
+    let mut set = Settings {
+        every: text(settings::INTERVAL),
+        cron: text(settings::CRON),
+        on_demand: switch(settings::ON_DEMAND)?,
+        jitter: text(settings::JITTER),
+        attempts: text(settings::ATTEMPTS),
+        deadline: text(settings::DEADLINE),
+        idempotent: switch(settings::IDEMPOTENT)?,
+        fenced: switch(settings::FENCED)?,
+        lease: text(settings::LEASE),
+        ..Settings::default()
+    };
     for limit in values(config, settings::LIMIT)? {
         let Some((name, value)) = limit.split_once('=') else {
             let text = format!("--limit {limit}: write NAME=VALUE, such as memory=32MiB");

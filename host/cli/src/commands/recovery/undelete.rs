@@ -125,7 +125,7 @@ fn print(report: &UndeleteReport) {
         _ if deleted.complete => {
             format!("nothing was written; pass --yes to restore {name} with {records}")
         }
-        _ => format!(
+        UndeleteOutcome::Preview => format!(
             "{}; nothing was written. Pass --yes --accept-loss to restore {name} with {records}",
             note(deleted)
         ),

@@ -286,7 +286,7 @@ impl<'a> Exporter<'a> {
             offered: &[],
             held: &permissions(&live.spec.grants, &live.spec.kv_prefixes),
             requested,
-            requested_before: requested_grants(self.state, &entry.name, &live).as_deref(),
+            requested_before: requested_grants(self.state, &entry.name, live).as_deref(),
             history: &History::read(self.state, &entry.name),
         }
         .decide();

@@ -305,7 +305,7 @@ mod tests {
                 assert_eq!((run.id.as_str(), run.scheduled_at), ("a", Some(7)));
                 Some(notes.len())
             }
-            existing => panic!("{existing:?}"),
+            existing @ Decision::Existing(_) => panic!("{existing:?}"),
         }
     }
 

@@ -34,7 +34,7 @@ impl From<FileError> for CallFailure {
             FileError::NotSent => return BackendError::LeaseLost.into(),
             FileError::OutsidePrefix { .. } => ErrorKind::KeyOutsidePrefix,
             FileError::NotFound(_) => ErrorKind::NotFound,
-            _ => ErrorKind::InvalidArgument,
+            FileError::InvalidKey { .. } => ErrorKind::InvalidArgument,
         };
         CallError::new(kind, error.to_string()).into()
     }

@@ -35,7 +35,7 @@ impl CallKind {
             SqlCall::Commit(_) => Self::Commit,
             SqlCall::Rollback => Self::Rollback,
             SqlCall::Autocommit(..) => Self::Autocommit,
-            _ => Self::Dialect,
+            SqlCall::Dialect => Self::Dialect,
         }
     }
 
@@ -76,7 +76,7 @@ impl Tally {
                 }
                 Reply::Committed { changed } => (Item::APPLIED, Impact::Commit { rows: *changed }),
                 Reply::Redundant(_) => (Item::REDUNDANT, Impact::None),
-                _ => (Item::REJECTED, Impact::None),
+                Reply::RolledBack => (Item::REJECTED, Impact::None),
             },
             (
                 _,

@@ -95,15 +95,16 @@ impl Timing {
     /// thereby the schedule.
     pub(super) fn settings(self, command: usize) -> aedile_ops::Settings {
         let config = json!({"command": command, "conduct": probe::letter(self.conduct)});
-        let mut settings = aedile_ops::Settings::default();
-        settings.config = config.as_object().cloned();
-        settings.every = self
-            .schedule
-            .interval()
-            .map(|interval| format!("{}s", interval.as_secs()));
-        settings.cron = self.schedule.cron();
-        settings.on_demand = (self.schedule == Schedule::OnDemand).then_some(true);
-        settings
+        aedile_ops::Settings {
+            config: config.as_object().cloned(),
+            every: self
+                .schedule
+                .interval()
+                .map(|interval| format!("{}s", interval.as_secs())),
+            cron: self.schedule.cron(),
+            on_demand: (self.schedule == Schedule::OnDemand).then_some(true),
+            ..aedile_ops::Settings::default()
+        }
     }
 }
 

@@ -7,10 +7,12 @@ use super::Scenario;
 impl Scenario {
     pub(super) fn check(&mut self) -> Vec<Finding> {
         self.command(async |cluster| {
-            let mut node = NodeSettings::default();
-            node.url = Some(cluster.url);
-            node.storage = cluster.storage;
-            node.dialect = cluster.dialect;
+            let node = NodeSettings {
+                url: Some(cluster.url),
+                storage: cluster.storage,
+                dialect: cluster.dialect,
+                ..NodeSettings::default()
+            };
             check::run(&node, &cluster.clock).await.0
         })
     }

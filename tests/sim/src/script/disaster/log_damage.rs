@@ -38,9 +38,11 @@ impl Scenario {
             "{findings:#?}"
         );
 
-        let mut request = Restore::default();
-        request.write = true;
-        request.accept_loss = true;
+        let request = Restore {
+            write: true,
+            accept_loss: true,
+            ..Restore::default()
+        };
         let report = self.restore(&request).expect("a restore");
         let restored = report
             .streams

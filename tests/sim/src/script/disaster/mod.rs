@@ -343,9 +343,11 @@ impl Scenario {
         let production = self.tables();
         let before = self.picomq.bucket(|bucket| bucket.clone());
         self.load(Tables::default());
-        let mut request = Restore::default();
-        request.write = true;
-        request.rehearsal = self.random.in_thousand(500);
+        let request = Restore {
+            write: true,
+            rehearsal: self.random.in_thousand(500),
+            ..Restore::default()
+        };
         match self.restore(&request) {
             Ok(_) => self.assert_harmless(&before),
             Err(error) => assert!(
@@ -369,8 +371,10 @@ impl Scenario {
                 key: key.to_owned(),
             });
         self.picomq.propose(release);
-        let mut request = aedile_ops::removal::Uninstall::default();
-        request.write = true;
+        let request = aedile_ops::removal::Uninstall {
+            write: true,
+            ..aedile_ops::removal::Uninstall::default()
+        };
         let error = self
             .command(async move |cluster| cluster.uninstall(request).await)
             .expect_err("tables remain");

@@ -14,8 +14,10 @@ impl Scenario {
         self.append(stream);
         self.picomq.upload(node);
         self.back_up_now();
-        let mut back = Restore::default();
-        back.at = Some(self.picomq.sim.now().0);
+        let back = Restore {
+            at: Some(self.picomq.sim.now().0),
+            ..Restore::default()
+        };
         self.picomq.sim.advance(Duration::from_millis(10));
         self.picomq.delete(stream, node);
         self.restore_current(&back);
@@ -75,9 +77,10 @@ impl Scenario {
         let backups =
             self.command(async |cluster| cluster.backups(false, &Progress::default()).await);
         let chains = backups.expect("a list").chains;
-        let mut request = Restore::default();
-        request.chain = chains.first().map(|newest| newest.name.clone());
-        request
+        Restore {
+            chain: chains.first().map(|newest| newest.name.clone()),
+            ..Restore::default()
+        }
     }
 
     fn maybe_back_up(&mut self) {

@@ -91,14 +91,15 @@ impl<'a> Request<'a> {
     fn new(config: &'a Config, path: &'a Path) -> anyhow::Result<Self> {
         let (mode, timeout) = (Mode::of(config)?, flags::wait(config)?);
         let is_given = config.text(settings::WAIT).is_some() && !timeout.is_zero();
-        let mut options = ApplyOptions::default();
-        options.grants = flags::grants(config)?;
-        options.redeploy = flags::values(config, settings::REDEPLOY)?;
-        options.adopt_from = flags::values(config, settings::ADOPT_FROM)?;
-        options.prune = config.switch(settings::PRUNE)?;
-        options.removal_timeout = is_given.then_some(timeout);
-        options.force = config.switch(settings::FORCE)?;
-        options.previews_all = mode != Mode::Write;
+        let options = ApplyOptions {
+            grants: flags::grants(config)?,
+            redeploy: flags::values(config, settings::REDEPLOY)?,
+            adopt_from: flags::values(config, settings::ADOPT_FROM)?,
+            prune: config.switch(settings::PRUNE)?,
+            removal_timeout: is_given.then_some(timeout),
+            force: config.switch(settings::FORCE)?,
+            previews_all: mode != Mode::Write,
+        };
         Ok(Self {
             config,
             path,
@@ -205,7 +206,7 @@ impl<'a> Request<'a> {
                 );
                 return Ok(Exit::Plugin);
             }
-            _ => {
+            Ending::Stopped => {
                 output::stderr::line(&render::interruption(plan));
                 return Ok(Exit::Stopped);
             }

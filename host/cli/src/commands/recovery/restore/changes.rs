@@ -122,7 +122,7 @@ fn plugin(change: &PluginChange) {
     match change.kind {
         PluginChangeKind::Removed => return output::line(&format!("{label} loses its deployment")),
         PluginChangeKind::Added => output::line(&format!("{label} is deployed")),
-        _ => {}
+        PluginChangeKind::Changed => {}
     }
     print_lines(&format!("{label}: "), &change.live);
     print_lines(&format!("{label}, candidate: "), &change.candidate);

@@ -74,16 +74,17 @@ fn request(config: &Config, now: i64) -> anyhow::Result<Restore> {
         }
         time => Ok(time),
     };
-    let mut request = Restore::default();
-    request.write = config.switch(settings::YES)?;
-    request.accept_loss = config.switch(settings::ACCEPT_LOSS)?;
-    request.copy_records = config.switch(settings::COPY_RECORDS)?;
-    request.rehearsal = config.switch(settings::REHEARSAL)?;
-    request.trim_gaps = config.switch(settings::TRIM_GAPS)?;
-    request.at = past(settings::AT)?;
-    request.until = past(settings::UNTIL)?;
-    request.until_ago = config.distance(settings::UNTIL);
-    request.chain = config.text(settings::CHAIN).map(str::to_owned);
+    let request = Restore {
+        write: config.switch(settings::YES)?,
+        accept_loss: config.switch(settings::ACCEPT_LOSS)?,
+        copy_records: config.switch(settings::COPY_RECORDS)?,
+        rehearsal: config.switch(settings::REHEARSAL)?,
+        trim_gaps: config.switch(settings::TRIM_GAPS)?,
+        at: past(settings::AT)?,
+        until: past(settings::UNTIL)?,
+        until_ago: config.distance(settings::UNTIL),
+        chain: config.text(settings::CHAIN).map(str::to_owned),
+    };
     Ok(request)
 }
 
@@ -94,7 +95,7 @@ fn summary(config: &Config, request: &Restore, report: &RestoreReport) {
         Diagnosis::Forked if report.standalone => "a node has written to an outdated database",
         Diagnosis::Forked => "PicoMQ or Aedile has written to an empty or outdated database",
         Diagnosis::Damaged => "the database is current, but the store is damaged",
-        _ => "the database is current",
+        Diagnosis::Current => "the database is current",
     };
     output::line(&format!("found     {found}"));
     if let Some(evidence) = &report.running {
@@ -131,7 +132,7 @@ fn summary(config: &Config, request: &Restore, report: &RestoreReport) {
             format::time(*time)
         ),
         Base::Database { index, .. } => format!("the database at row {index}"),
-        _ => "none: names, trims and deletions are unknown".to_owned(),
+        Base::Bucket => "none: names, trims and deletions are unknown".to_owned(),
     };
     output::line(&format!("base      {base}"));
 }
@@ -258,7 +259,7 @@ fn conclusion(request: &Restore, report: &RestoreReport, next_command: Option<&s
         _ if request.rehearsal => "nothing was written. To rehearse, run:".to_owned(),
         _ if next::is_rehearsal(request, report) => "nothing was written. If the cluster has lost its \
              database, stop every node and preview again. To rehearse, run:".to_owned(),
-        _ => {
+        RestoreOutcome::Preview => {
             let steps = match report.running {
                 Some(_) if report.standalone => "stop every node, and run",
                 Some(_) => "stop every PicoMQ and Aedile node, and run",

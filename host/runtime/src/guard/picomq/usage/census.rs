@@ -134,7 +134,7 @@ impl Census {
                 Skipped::File(size) => self.tally(Foreign).add(size, false),
                 Skipped::Link => self.skipped_links += 1,
                 Skipped::Unreadable => self.skipped_unreadable += 1,
-                _ => self.skipped_directories += 1,
+                Skipped::Directory => self.skipped_directories += 1,
             }
         }
         if self.batch.len() >= self.batch_len {

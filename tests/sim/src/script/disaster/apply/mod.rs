@@ -152,8 +152,10 @@ impl Script<'_> {
             13 => edit(Edit::Remove),
             14 => {
                 self.serial += 1;
-                let mut settings = Settings::default();
-                settings.config = json!({"command": self.serial}).as_object().cloned();
+                let settings = Settings {
+                    config: json!({"command": self.serial}).as_object().cloned(),
+                    ..Settings::default()
+                };
                 Change::Set(name.to_owned(), settings)
             }
             15 => {

@@ -192,8 +192,10 @@ impl<'a> Watch<'a> {
     }
 
     fn missing_grant(&mut self, job: &Job) {
-        let mut grants = Grants::default();
-        grants.names = vec!["bucket.get".to_owned()];
+        let grants = Grants {
+            names: vec!["bucket.get".to_owned()],
+            ..Grants::default()
+        };
         self.script.edit(job, Edit::Revoke(grants.clone()));
         self.wait(GRACE / 2);
         if self.script.random().in_thousand(500) {

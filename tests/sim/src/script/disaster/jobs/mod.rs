@@ -297,9 +297,10 @@ impl Script<'_> {
 
     fn new_config(&mut self) -> Settings {
         self.serial += 1;
-        let mut settings = Settings::default();
-        settings.config = json!({"command": self.serial}).as_object().cloned();
-        settings
+        Settings {
+            config: json!({"command": self.serial}).as_object().cloned(),
+            ..Settings::default()
+        }
     }
 
     fn configure(&mut self, job: &Job) -> Option<Report> {
@@ -312,8 +313,10 @@ impl Script<'_> {
         let current = self.revision(job).lease;
         let mut leases = vec!["shared", "east", "west"];
         leases.retain(|lease| *lease != current.as_deref().unwrap_or("shared"));
-        let mut settings = Settings::default();
-        settings.lease = self.random().pick(&leases).map(ToString::to_string);
+        let settings = Settings {
+            lease: self.random().pick(&leases).map(ToString::to_string),
+            ..Settings::default()
+        };
         self.note(format!("{} moves to {:?}", job.name, settings.lease));
         self.apply(Change::Set(job.name.clone(), settings));
     }

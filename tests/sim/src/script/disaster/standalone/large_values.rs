@@ -111,8 +111,10 @@ impl Jobs<'_> {
 
         if let Some((time, earlier)) = restore_point {
             self.stop();
-            let mut back = Restore::default();
-            back.at = Some(time);
+            let back = Restore {
+                at: Some(time),
+                ..Restore::default()
+            };
             self.restore(&back, &earlier);
             self.scenario
                 .fired("a time before a truncation was restored");

@@ -403,8 +403,10 @@ impl Jobs<'_> {
         self.advance(BACKUP_DELAY);
         self.crash();
         let earlier = self.kept();
-        let mut back = Restore::default();
-        back.at = Some(self.scenario.picomq.sim.now().0);
+        let back = Restore {
+            at: Some(self.scenario.picomq.sim.now().0),
+            ..Restore::default()
+        };
         self.advance(Duration::from_secs(1));
         self.write(100);
         let latest = self.kept();
