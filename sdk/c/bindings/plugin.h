@@ -1675,367 +1675,221 @@ typedef struct {
 // Imported Functions from `aedile:maintenance/job@0.1.0`
 // The tick's time, from the database clock. It is constant during the tick, which
 // keeps ticks deterministic.
-// 
-// Since Aedile 0.1.0.
 extern aedile_maintenance_job_timestamp_ms_t aedile_maintenance_job_now(void);
 // Name of the plugin as it was deployed.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_job_plugin(plugin_string_t *ret);
 // Name of the node that holds the lease.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_job_node(plugin_string_t *ret);
 // Epoch of the lease: the fencing token of this term.
-// 
-// Since Aedile 0.1.0.
 extern uint64_t aedile_maintenance_job_epoch(void);
 // The plugin's configuration as JSON text: an object, `{}` if none was given.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_job_config(plugin_string_t *ret);
 // Remaining CPU time for this tick, in milliseconds.
-// 
-// Since Aedile 0.1.0.
 extern uint64_t aedile_maintenance_job_cpu_left_ms(void);
 // Remaining wall-clock time for this tick, in milliseconds.
-// 
-// Since Aedile 0.1.0.
 extern uint64_t aedile_maintenance_job_wall_left_ms(void);
 // True once the tick should return: the node is stopping, the lease is ending or the
 // budget is nearly exhausted. A tick that keeps running is interrupted.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_job_should_stop(void);
 // A seed for pseudo-random choices. Rerunning the same tick, as a plan does, gives the
 // same seed.
-// 
-// Since Aedile 0.1.0.
 extern uint64_t aedile_maintenance_job_seed(void);
 // The next number of `wasi:random`'s generator, for a module without WASI. It is
 // unpredictable in a live tick, and derives from `seed` in a dry run.
-// 
-// Since Aedile 0.1.4.
 extern uint64_t aedile_maintenance_job_random(void);
 
 // Imported Functions from `aedile:maintenance/logging@0.1.0`
 // Write one line to the host's log under the plugin's name. Control characters are
 // escaped. Lines that exceed the tick's log budget are dropped and counted.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_logging_log(aedile_maintenance_logging_level_t level, plugin_string_t *message);
 
 // Imported Functions from `aedile:maintenance/state@0.1.0`
 // Index of the last log row that the view contains.
-// 
-// Since Aedile 0.1.0.
 extern aedile_maintenance_state_log_index_t aedile_maintenance_state_applied_index(void);
 // Entry counts of the state. Takes constant time.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_sizes(aedile_maintenance_state_counts_t *ret);
 // Reservations past their deadline at the tick's time, ordered by deadline and id.
 // There is no cursor, because one `expire-reservations` removes them all.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_lapsed_reservations(uint32_t limit, aedile_maintenance_state_list_reservation_t *ret);
 // Number of reservations past their deadline at the tick's time, up to `limit`.
-// 
-// Since Aedile 0.1.0.
 extern uint32_t aedile_maintenance_state_lapsed_count(uint32_t limit);
 // The destroyed queue in order, excluding objects that are parked or in backoff.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_destroyed(uint64_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_mark_t *ret);
 // Objects by id.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_objects(aedile_maintenance_state_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_object_t *ret);
 // Object ids in order. Much cheaper than fetching the full records.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_object_ids(aedile_maintenance_state_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_object_id_t *ret);
 // One object.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_state_get_object(aedile_maintenance_state_object_id_t id, aedile_maintenance_state_object_t *ret);
 // Objects of one stream, by first offset and id.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_stream_objects(aedile_maintenance_state_stream_id_t id, aedile_maintenance_state_stream_cursor_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_stream_object_t *ret);
 // Streams by id.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_streams(aedile_maintenance_state_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_stream_t *ret);
 // One stream.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_state_get_stream(aedile_maintenance_state_stream_id_t id, aedile_maintenance_state_stream_t *ret);
 // Registered nodes by id.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_nodes(aedile_maintenance_state_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_node_t *ret);
 // The value of a key. A key that the job may not read, such as another job's, ends the
 // tick.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_state_kv_get(plugin_string_t *key, plugin_list_u8_t *ret);
 // Entries whose key starts with `prefix`, in byte order. A page ends early when it
 // reaches the size limit of a host call. The keys that the job may not read are left out,
 // and a prefix that could have no others ends the tick.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_kv_scan(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_state_list_kv_entry_t *ret);
 // Like `kv-scan`, but returns only the keys.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_state_kv_keys(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, plugin_list_string_t *ret);
 
 // Imported Functions from `aedile:maintenance/commands@0.1.0`
 // Expire every reservation that is past its deadline. The host supplies the time from
 // the database clock, so plugins and node clocks cannot affect what expires.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_expire_reservations(aedile_maintenance_commands_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Remove marks from the destroyed queue. The host rejects an id if its mark requires a
 // storage delete and that delete has not succeeded in this term.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_clean_destroyed(aedile_maintenance_commands_list_object_id_t *ids, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Store values. Keys must start with `aedile/kv/<plugin>/` or a prefix that the
 // operator granted.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_put_kv(aedile_maintenance_commands_list_put_t *entries, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Store values for keys that do not exist. An existing key returns `redundant`.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_put_kv_if_absent(aedile_maintenance_commands_list_put_t *entries, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_delete_kv(plugin_list_string_t *keys, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: advance the start offsets of streams. Earlier data can no longer be
 // read. The host rejects PicoMQ's internal streams.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_trim_stream(aedile_maintenance_commands_list_trim_t *trims, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: delete closed streams with all of their stream objects.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_delete_stream(aedile_maintenance_commands_list_stream_at_t *streams, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: remove objects that end at or below their stream's start offset from
 // the catalog, and mark them destroyed. The host rejects any other object.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_compact_away(aedile_maintenance_commands_list_compaction_t *compactions, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 // Destructive: request the transfer of streams to other nodes.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_commands_transfer_stream(aedile_maintenance_commands_list_transfer_t *transfers, aedile_maintenance_commands_list_answer_t *ret, aedile_maintenance_commands_host_error_t *err);
 
 // Imported Functions from `aedile:maintenance/storage@0.1.0`
 // Delete destroyed objects from storage. The host decides whether each object is safe
 // to delete. Returns one outcome per id, in input order.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_storage_delete(aedile_maintenance_storage_list_object_id_t *ids, aedile_maintenance_storage_list_delete_outcome_t *ret, aedile_maintenance_storage_host_error_t *err);
 // List keys under `prefix` in the store's order, starting after the key `after`.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_storage_list(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_storage_list_stored_t *ret, aedile_maintenance_storage_host_error_t *err);
 // Get an object's metadata, or none if it is not in the store.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_storage_head(aedile_maintenance_storage_object_id_t id, aedile_maintenance_storage_option_stored_t *ret, aedile_maintenance_storage_host_error_t *err);
 // Read up to `length` bytes of an object, starting at `offset`. Returns fewer bytes at
 // the end of the object, and none if the object does not exist.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_storage_read(aedile_maintenance_storage_object_id_t id, uint64_t offset, uint32_t length, plugin_option_list_u8_t *ret, aedile_maintenance_storage_host_error_t *err);
 // Advance the host's orphan sweep by one step. The host owns the sweep and records in
 // the key-value map when each orphan was first seen. Deletes nothing.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_storage_find_orphans(aedile_maintenance_storage_sweep_t *ret, aedile_maintenance_storage_host_error_t *err);
 // Destructive: delete orphans that a complete sweep in this term found to be past the
 // grace period. The host rechecks each one just before deleting it. Returns one
 // outcome per id, in input order.
-// 
-// Since Aedile 0.1.0.
 extern bool aedile_maintenance_storage_delete_orphan(aedile_maintenance_storage_list_object_id_t *ids, aedile_maintenance_storage_list_delete_outcome_t *ret, aedile_maintenance_storage_host_error_t *err);
 // Destructive: delete up to 1000 parts of composites that the log has destroyed. The host
 // learns the links of live composites in this call, so make it every few seconds. It deletes
 // only parts whose records are all trimmed or deleted.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_storage_reclaim_parts(aedile_maintenance_storage_reclaimed_parts_t *ret, aedile_maintenance_storage_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/metrics@0.1.0`
 // Add to a counter. Names are lower-case words joined by underscores, at most 64 bytes
 // long. A tick may use 64 names; further names are dropped and counted.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_metrics_count(plugin_string_t *name, uint64_t by);
 // Set a gauge.
-// 
-// Since Aedile 0.1.0.
 extern void aedile_maintenance_metrics_gauge(plugin_string_t *name, double value);
 
 // Imported Functions from `aedile:maintenance/labeled-metrics@0.1.0`
 // Add to a counter.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern void aedile_maintenance_labeled_metrics_count(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, uint64_t by);
 // Set a gauge. It is removed when a later tick succeeds without setting it. Ticks that
 // continue one another through `more` count as one.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern void aedile_maintenance_labeled_metrics_gauge(plugin_string_t *name, aedile_maintenance_labeled_metrics_list_label_t *labels, double value);
 
 // Imported Functions from `aedile:maintenance/streams@0.1.0`
 // Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_streams_usage(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_stream_usage_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Like `usage`, with readable bytes.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_streams_readable(aedile_maintenance_streams_stream_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_readable_stream_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Look up a name in the tick's view. Returns none if it has no stream, or is internal.
-// 
-// Since Aedile 0.1.2.
 extern bool aedile_maintenance_streams_describe(plugin_string_t *name, aedile_maintenance_streams_option_stream_description_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Every object that holds data of a stream, including multi-stream objects, by object id.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_streams_extents(aedile_maintenance_streams_stream_id_t id, aedile_maintenance_streams_object_id_t *maybe_after, uint32_t limit, aedile_maintenance_streams_list_extent_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
 // of its partitions. The host rejects a name that is held or internal, or that has
 // streams or records that the tick's view lacks. Returns one answer per name, in input order.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_streams_delete(plugin_list_string_t *names, aedile_maintenance_streams_list_answer_t *ret, aedile_maintenance_streams_call_error_t *err);
 // Destructive: delete a name only if its streams are exactly those in `ends`, and end there.
 // Unlike `delete`, this also deletes records that are only in the write-ahead log. The name is
 // sealed first, so that a concurrent append fails instead of being lost. PicoMQ cannot seal a topic
 // with several partitions: there, a record that arrives just after the comparison is lost.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_streams_delete_at(plugin_string_t *name, aedile_maintenance_streams_list_stream_end_t *ends, aedile_maintenance_streams_answer_t *ret, aedile_maintenance_streams_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/bucket@0.1.0`
 // Create or replace a file atomically.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_bucket_put(plugin_string_t *key, plugin_list_u8_t *contents, aedile_maintenance_bucket_call_error_t *err);
 // Read up to `length` bytes starting at `offset`. Returns fewer bytes at the end of the
 // file, and none if the file does not exist.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_bucket_get(plugin_string_t *key, uint64_t offset, uint32_t length, plugin_option_list_u8_t *ret, aedile_maintenance_bucket_call_error_t *err);
 // List the files whose key starts with `prefix`, starting after the key `after`. Only an
 // empty page ends the list.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_bucket_entries(plugin_string_t *prefix, plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_bucket_list_bucket_entry_t *ret, aedile_maintenance_bucket_call_error_t *err);
 // Delete a file. Deleting a missing file succeeds.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_bucket_delete(plugin_string_t *key, aedile_maintenance_bucket_call_error_t *err);
 // Copy one of the plugin's files within the store, replacing `target`.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_bucket_copy(plugin_string_t *source, plugin_string_t *target, aedile_maintenance_bucket_call_error_t *err);
 // Concatenate the plugin's files into `target`, which is replaced atomically and may be one
 // of them. This is how to write a file that is larger than one call. The sources are kept.
 // Returns the size in bytes.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_bucket_compose(plugin_list_string_t *sources, plugin_string_t *target, uint64_t *ret, aedile_maintenance_bucket_call_error_t *err);
 // Copy a live data object within the store to `<folder>/<its key>`. For a composite, the
 // objects that it links are copied first. Existing copies are skipped, so repeating an
 // interrupted call resumes it.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_bucket_copy_object(aedile_maintenance_bucket_object_id_t id, plugin_string_t *folder, aedile_maintenance_bucket_copied_t *ret, aedile_maintenance_bucket_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/http@0.1.0`
 // Send a request and wait for the whole response. Delivery is at least once: a tick can
 // run again after a failover. A dry run sends nothing and returns an empty 200 response.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_http_send(aedile_maintenance_http_request_t *request, aedile_maintenance_http_response_t *ret, aedile_maintenance_http_call_error_t *err);
 // Like `send`, with options for redirects and compressed bodies.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_http_exchange(aedile_maintenance_http_request_t *request, aedile_maintenance_http_options_t *options, aedile_maintenance_http_exchanged_t *ret, aedile_maintenance_http_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/uploads@0.1.0`
 // List uploads, starting at a cursor from an earlier page.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_uploads_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_uploads_upload_page_t *ret, aedile_maintenance_uploads_call_error_t *err);
 // Destructive: abort uploads. The host uses only `key` and `id`, and rechecks that each
 // upload is eligible. Returns one answer per upload, in input order.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_uploads_abort(aedile_maintenance_uploads_list_upload_t *items, aedile_maintenance_uploads_list_answer_t *ret, aedile_maintenance_uploads_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/versions@0.1.0`
 // List versions, starting at a cursor from an earlier page.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_versions_scan(plugin_string_t *maybe_cursor, uint32_t limit, aedile_maintenance_versions_version_page_t *ret, aedile_maintenance_versions_call_error_t *err);
 // Destructive: delete versions permanently. The host uses only `key` and `id`, and
 // rechecks that each version is eligible. Returns one answer per version, in input order.
-// 
-// Since Aedile 0.1.0, commit c876ba0.
 extern bool aedile_maintenance_versions_purge(aedile_maintenance_versions_list_version_t *items, aedile_maintenance_versions_list_answer_t *ret, aedile_maintenance_versions_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/backup@0.1.0`
 // Archive the log's new rows. The host starts a new chain if `snapshot` is set, or if it
 // cannot continue the newest one. Heartbeats and expiries wait for a row that matters.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_backup_write(bool snapshot, aedile_maintenance_backup_archive_t *ret, aedile_maintenance_backup_call_error_t *err);
 // Delete the chains that were superseded more than `keep-ms` ago, and return their number.
 // The host keeps at least an hour, and always the newest chain with a valid snapshot.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_backup_prune(uint64_t keep_ms, uint32_t *ret, aedile_maintenance_backup_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/run@0.1.0`
 // The JSON text of `aedile plugin run --input`, or none if the run has no input. Every tick
 // of the run gets the same value, also after a failover. Needs the grant `run.input`.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_run_input(plugin_string_t *ret);
 // The tick's run. Its id stays the same through `more`, retries, swaps and failovers. The host
 // makes the id durable before it first returns it, and fails with a temporary error, such as
 // `unavailable`, if it cannot. Needs no grant, and does not count as a command.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_run_current(aedile_maintenance_run_info_t *ret, aedile_maintenance_run_call_error_t *err);
 // What started the tick's run. Unlike `current`, it stores nothing, so an idle tick that calls
 // it appends nothing to the log. Needs no grant.
-// 
-// Since Aedile 0.1.4.
 extern aedile_maintenance_run_trigger_t aedile_maintenance_run_current_trigger(void);
 // The tick's attempt, as it is now. It stores nothing, and needs no grant.
-// 
-// Since Aedile 0.2.0.
 extern void aedile_maintenance_run_attempt(aedile_maintenance_run_attempt_info_t *ret);
 // The run's totals before this tick; zero in a dry run. A tick that calls this must describe
 // the whole run in its summary, because the host then adds no totals to it. Needs no grant.
-// 
-// Since Aedile 0.2.0.
 extern void aedile_maintenance_run_totals(aedile_maintenance_run_run_totals_t *ret);
 // Says that the run must wait, and why. Return a report next. Unless the tick fails, it is then
 // neither a success nor a failure: the host closes its connections, and continues the run with
 // another tick after 1 to 15 s, whatever `more` says. Needs no grant.
-// 
-// Since Aedile 0.2.0.
 extern void aedile_maintenance_run_pause(plugin_string_t *reason);
 
 // Imported Functions from `aedile:maintenance/records@0.1.0`
@@ -2044,65 +1898,43 @@ extern void aedile_maintenance_run_pause(plugin_string_t *reason);
 // 
 // Reading extends a stream's TTL, so a dry run skips the records of such a stream, and reports
 // the plugin as not exercised.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_records_read(aedile_maintenance_records_stream_id_t id, uint64_t offset, uint32_t limit, aedile_maintenance_records_record_page_t *ret, aedile_maintenance_records_call_error_t *err);
 // Create a stream, unless the name exists. Returns its id, or that of a topic's first
 // partition. An existing stream keeps its content type. Needs the same grant as `append`.
-// 
-// Since Aedile 0.1.2.
 extern bool aedile_maintenance_records_create(plugin_string_t *name, plugin_string_t *content_type, aedile_maintenance_records_stream_id_t *ret, aedile_maintenance_records_call_error_t *err);
 // Append 1 to 10,000 records, all or none, if the stream ends at `offset`. Returns the new end
 // offset. Their keys, headers and bodies may total 4 MiB. Needs the grant `records.append:PREFIX`,
 // with a prefix of the stream's name. The host refuses PicoMQ's internal streams.
-// 
-// Since Aedile 0.1.2.
 extern bool aedile_maintenance_records_append(aedile_maintenance_records_stream_id_t id, uint64_t offset, aedile_maintenance_records_list_new_record_t *items, uint64_t *ret, aedile_maintenance_records_append_error_t *err);
 
 // Imported Functions from `aedile:maintenance/nodes@0.1.0`
 // Registered nodes by id, from the tick's view. Paginated as in `state`.
-// 
-// Since Aedile 0.1.1.
 extern bool aedile_maintenance_nodes_status(aedile_maintenance_nodes_node_id_t *maybe_after, uint32_t limit, aedile_maintenance_nodes_list_node_status_t *ret, aedile_maintenance_nodes_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/sql@0.1.0`
 // The database's dialect: `postgres`, `mysql` (also for MariaDB) or `sqlite`. Needs the grant
 // `sql.query`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_dialect(plugin_string_t *database, plugin_string_t *ret, aedile_maintenance_sql_sql_error_t *err);
 // Run one statement that reads. It joins the open transaction, and is read-only if there is
 // none. Needs the grant `sql.query`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_query(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
 // Open a transaction. Of the plugin's transactions with the same key, at most one commits. A
 // key has 1 to 512 bytes; using it again in a tick that has seen it committed is an error.
 // Needs the grant `sql.execute`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_begin(plugin_string_t *database, plugin_string_t *maybe_key, aedile_maintenance_sql_start_t *ret, aedile_maintenance_sql_sql_error_t *err);
 // Run one statement in the open transaction. An error rolls back the whole transaction, and
 // further statements fail until `commit` or `rollback` ends it. A dry run only prepares the
 // statement. Needs the destructive grant `sql.execute`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_execute(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
 // Commit the open transaction, and store up to 16 KiB with its key for later duplicates. The
 // transaction ends in any case. After an error other than `outcome-unknown`, nothing was
 // committed. Needs the grant `sql.execute`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_commit(plugin_string_t *database, plugin_list_u8_t *stored, aedile_maintenance_sql_sql_error_t *err);
 // Roll back the open transaction, if any. The end of the tick does the same. Needs the grant
 // `sql.execute`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_rollback(plugin_string_t *database, aedile_maintenance_sql_sql_error_t *err);
 // Run and commit one statement outside a transaction, such as `SET` or `VACUUM`. A repeated
 // tick repeats it. Needs the grant `sql.execute`.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_sql_autocommit(plugin_string_t *database, plugin_string_t *statement, aedile_maintenance_sql_list_value_t *parameters, aedile_maintenance_sql_result_set_t *ret, aedile_maintenance_sql_sql_error_t *err);
 
 // Imported Functions from `aedile:maintenance/secrets@0.1.0`
@@ -2111,14 +1943,10 @@ extern bool aedile_maintenance_sql_autocommit(plugin_string_t *database, plugin_
 // 
 // Fails with `not-configured` if the node does not list the name for this plugin, and with
 // `unavailable` if it cannot read the value.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_secrets_get(plugin_string_t *name, plugin_string_t *ret, aedile_maintenance_secrets_call_error_t *err);
 
 // Imported Functions from `aedile:maintenance/health@0.1.0`
 // Jobs by name. Paginated as in `state`. The list may be empty in a dry run.
-// 
-// Since Aedile 0.1.4.
 extern bool aedile_maintenance_health_jobs(plugin_string_t *maybe_after, uint32_t limit, aedile_maintenance_health_list_job_health_t *ret, aedile_maintenance_health_call_error_t *err);
 
 // Exported Functions from `aedile:maintenance/maintenance@0.1.0`

@@ -3,15 +3,11 @@ declare module 'aedile:maintenance/backup@0.1.0' {
   /**
    * Archive the log's new rows. The host starts a new chain if `snapshot` is set, or if it
    * cannot continue the newest one. Heartbeats and expiries wait for a row that matters.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function write(snapshot: boolean): Archive;
   /**
    * Delete the chains that were superseded more than `keep-ms` ago, and return their number.
    * The host keeps at least an hour, and always the newest chain with a valid snapshot.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function prune(keepMs: bigint): number;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;

@@ -2,51 +2,37 @@
 declare module 'aedile:maintenance/bucket@0.1.0' {
   /**
    * Create or replace a file atomically.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function put(key: string, contents: Uint8Array): void;
   /**
    * Read up to `length` bytes starting at `offset`. Returns fewer bytes at the end of the
    * file, and none if the file does not exist.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function get(key: string, offset: bigint, length: number): Uint8Array | undefined;
   /**
    * List the files whose key starts with `prefix`, starting after the key `after`. Only an
    * empty page ends the list.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function entries(prefix: string, after: string | undefined, limit: number): Array<BucketEntry>;
   /**
    * Delete a file. Deleting a missing file succeeds.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export { _delete as delete };
   function _delete(key: string): void;
   /**
    * Copy one of the plugin's files within the store, replacing `target`.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function copy(source: string, target: string): void;
   /**
    * Concatenate the plugin's files into `target`, which is replaced atomically and may be one
    * of them. This is how to write a file that is larger than one call. The sources are kept.
    * Returns the size in bytes.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function compose(sources: Array<string>, target: string): bigint;
   /**
    * Copy a live data object within the store to `<folder>/<its key>`. For a composite, the
    * objects that it links are copied first. Existing copies are skipped, so repeating an
    * interrupted call resumes it.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function copyObject(id: ObjectId, folder: string): Copied;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

@@ -3,60 +3,42 @@ declare module 'aedile:maintenance/commands@0.1.0' {
   /**
    * Expire every reservation that is past its deadline. The host supplies the time from
    * the database clock, so plugins and node clocks cannot affect what expires.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function expireReservations(): Answer;
   /**
    * Remove marks from the destroyed queue. The host rejects an id if its mark requires a
    * storage delete and that delete has not succeeded in this term.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function cleanDestroyed(ids: BigUint64Array): Array<Answer>;
   /**
    * Store values. Keys must start with `aedile/kv/<plugin>/` or a prefix that the
    * operator granted.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function putKv(entries: Array<Put>): Array<Answer>;
   /**
    * Store values for keys that do not exist. An existing key returns `redundant`.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function putKvIfAbsent(entries: Array<Put>): Array<Answer>;
   /**
    * Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function deleteKv(keys: Array<string>): Array<Answer>;
   /**
    * Destructive: advance the start offsets of streams. Earlier data can no longer be
    * read. The host rejects PicoMQ's internal streams.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function trimStream(trims: Array<Trim>): Array<Answer>;
   /**
    * Destructive: delete closed streams with all of their stream objects.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function deleteStream(streams: Array<StreamAt>): Array<Answer>;
   /**
    * Destructive: remove objects that end at or below their stream's start offset from
    * the catalog, and mark them destroyed. The host rejects any other object.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function compactAway(compactions: Array<Compaction>): Array<Answer>;
   /**
    * Destructive: request the transfer of streams to other nodes.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function transferStream(transfers: Array<Transfer>): Array<Answer>;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

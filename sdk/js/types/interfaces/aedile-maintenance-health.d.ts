@@ -2,8 +2,6 @@
 declare module 'aedile:maintenance/health@0.1.0' {
   /**
    * Jobs by name. Paginated as in `state`. The list may be empty in a dry run.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function jobs(after: string | undefined, limit: number): Array<JobHealth>;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;

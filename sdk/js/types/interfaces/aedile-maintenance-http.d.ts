@@ -3,14 +3,10 @@ declare module 'aedile:maintenance/http@0.1.0' {
   /**
    * Send a request and wait for the whole response. Delivery is at least once: a tick can
    * run again after a failover. A dry run sends nothing and returns an empty 200 response.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function send(request: Request): Response;
   /**
    * Like `send`, with options for redirects and compressed bodies.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function exchange(request: Request, options: Options): Exchanged;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;

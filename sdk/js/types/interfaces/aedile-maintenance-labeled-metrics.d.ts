@@ -1,15 +1,11 @@
 declare module 'aedile:maintenance/labeled-metrics@0.1.0' {
   /**
    * Add to a counter.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function count(name: string, labels: Array<Label>, by: bigint): void;
   /**
    * Set a gauge. It is removed when a later tick succeeds without setting it. Ticks that
    * continue one another through `more` count as one.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function gauge(name: string, labels: Array<Label>, value: number): void;
   /**

@@ -2,8 +2,6 @@ declare module 'aedile:maintenance/logging@0.1.0' {
   /**
    * Write one line to the host's log under the plugin's name. Control characters are
    * escaped. Lines that exceed the tick's log budget are dropped and counted.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function log(level: Level, message: string): void;
   /**

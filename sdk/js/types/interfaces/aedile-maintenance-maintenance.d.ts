@@ -2,14 +2,10 @@ declare module 'aedile:maintenance/maintenance@0.1.0' {
   /**
    * Validate a configuration, given as a JSON object. Called before the first tick with
    * that configuration. The error message is shown to the operator.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function validateConfig(config: string): void;
   /**
    * Do a bounded amount of work.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function tick(): Report;
   /**

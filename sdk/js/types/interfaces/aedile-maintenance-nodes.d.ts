@@ -2,8 +2,6 @@
 declare module 'aedile:maintenance/nodes@0.1.0' {
   /**
    * Registered nodes by id, from the tick's view. Paginated as in `state`.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function status(after: NodeId | undefined, limit: number): Array<NodeStatus>;
   export type NodeId = import('aedile:maintenance/types@0.1.0').NodeId;

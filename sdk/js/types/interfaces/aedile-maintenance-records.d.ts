@@ -6,23 +6,17 @@ declare module 'aedile:maintenance/records@0.1.0' {
    * 
    * Reading extends a stream's TTL, so a dry run skips the records of such a stream, and reports
    * the plugin as not exercised.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function read(id: StreamId, offset: bigint, limit: number): RecordPage;
   /**
    * Create a stream, unless the name exists. Returns its id, or that of a topic's first
    * partition. An existing stream keeps its content type. Needs the same grant as `append`.
-   * 
-   * Since Aedile 0.1.2.
    */
   export function create(name: string, contentType: string): StreamId;
   /**
    * Append 1 to 10,000 records, all or none, if the stream ends at `offset`. Returns the new end
    * offset. Their keys, headers and bodies may total 4 MiB. Needs the grant `records.append:PREFIX`,
    * with a prefix of the stream's name. The host refuses PicoMQ's internal streams.
-   * 
-   * Since Aedile 0.1.2.
    */
   export function append(id: StreamId, offset: bigint, items: Array<NewRecord>): bigint;
   export type StreamId = import('aedile:maintenance/types@0.1.0').StreamId;

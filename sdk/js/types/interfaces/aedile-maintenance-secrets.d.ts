@@ -6,8 +6,6 @@ declare module 'aedile:maintenance/secrets@0.1.0' {
    * 
    * Fails with `not-configured` if the node does not list the name for this plugin, and with
    * `unavailable` if it cannot read the value.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function get(name: string): string;
   export type CallError = import('aedile:maintenance/types@0.1.0').CallError;

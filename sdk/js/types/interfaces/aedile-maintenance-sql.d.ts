@@ -2,53 +2,39 @@ declare module 'aedile:maintenance/sql@0.1.0' {
   /**
    * The database's dialect: `postgres`, `mysql` (also for MariaDB) or `sqlite`. Needs the grant
    * `sql.query`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function dialect(database: string): string;
   /**
    * Run one statement that reads. It joins the open transaction, and is read-only if there is
    * none. Needs the grant `sql.query`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function query(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
    * Open a transaction. Of the plugin's transactions with the same key, at most one commits. A
    * key has 1 to 512 bytes; using it again in a tick that has seen it committed is an error.
    * Needs the grant `sql.execute`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function begin(database: string, key: string | undefined): Start;
   /**
    * Run one statement in the open transaction. An error rolls back the whole transaction, and
    * further statements fail until `commit` or `rollback` ends it. A dry run only prepares the
    * statement. Needs the destructive grant `sql.execute`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function execute(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**
    * Commit the open transaction, and store up to 16 KiB with its key for later duplicates. The
    * transaction ends in any case. After an error other than `outcome-unknown`, nothing was
    * committed. Needs the grant `sql.execute`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function commit(database: string, stored: Uint8Array): void;
   /**
    * Roll back the open transaction, if any. The end of the tick does the same. Needs the grant
    * `sql.execute`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function rollback(database: string): void;
   /**
    * Run and commit one statement outside a transaction, such as `SET` or `VACUUM`. A repeated
    * tick repeats it. Needs the grant `sql.execute`.
-   * 
-   * Since Aedile 0.1.4.
    */
   export function autocommit(database: string, statement: string, parameters: Array<Value>): ResultSet;
   /**

@@ -2,96 +2,66 @@
 declare module 'aedile:maintenance/state@0.1.0' {
   /**
    * Index of the last log row that the view contains.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function appliedIndex(): LogIndex;
   /**
    * Entry counts of the state. Takes constant time.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function sizes(): Counts;
   /**
    * Reservations past their deadline at the tick's time, ordered by deadline and id.
    * There is no cursor, because one `expire-reservations` removes them all.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function lapsedReservations(limit: number): Array<Reservation>;
   /**
    * Number of reservations past their deadline at the tick's time, up to `limit`.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function lapsedCount(limit: number): number;
   /**
    * The destroyed queue in order, excluding objects that are parked or in backoff.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function destroyed(after: bigint | undefined, limit: number): Array<Mark>;
   /**
    * Objects by id.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function objects(after: ObjectId | undefined, limit: number): Array<Object>;
   /**
    * Object ids in order. Much cheaper than fetching the full records.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function objectIds(after: ObjectId | undefined, limit: number): BigUint64Array;
   /**
    * One object.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function getObject(id: ObjectId): Object | undefined;
   /**
    * Objects of one stream, by first offset and id.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function streamObjects(id: StreamId, after: StreamCursor | undefined, limit: number): Array<StreamObject>;
   /**
    * Streams by id.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function streams(after: StreamId | undefined, limit: number): Array<Stream>;
   /**
    * One stream.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function getStream(id: StreamId): Stream | undefined;
   /**
    * Registered nodes by id.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function nodes(after: NodeId | undefined, limit: number): Array<Node>;
   /**
    * The value of a key. A key that the job may not read, such as another job's, ends the
    * tick.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function kvGet(key: string): Uint8Array | undefined;
   /**
    * Entries whose key starts with `prefix`, in byte order. A page ends early when it
    * reaches the size limit of a host call. The keys that the job may not read are left out,
    * and a prefix that could have no others ends the tick.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function kvScan(prefix: string, after: string | undefined, limit: number): Array<KvEntry>;
   /**
    * Like `kv-scan`, but returns only the keys.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function kvKeys(prefix: string, after: string | undefined, limit: number): Array<string>;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

@@ -3,51 +3,37 @@ declare module 'aedile:maintenance/storage@0.1.0' {
   /**
    * Delete destroyed objects from storage. The host decides whether each object is safe
    * to delete. Returns one outcome per id, in input order.
-   * 
-   * Since Aedile 0.1.0.
    */
   export { _delete as delete };
   function _delete(ids: BigUint64Array): Array<DeleteOutcome>;
   /**
    * List keys under `prefix` in the store's order, starting after the key `after`.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function list(prefix: string, after: string | undefined, limit: number): Array<Stored>;
   /**
    * Get an object's metadata, or none if it is not in the store.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function head(id: ObjectId): Stored | undefined;
   /**
    * Read up to `length` bytes of an object, starting at `offset`. Returns fewer bytes at
    * the end of the object, and none if the object does not exist.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function read(id: ObjectId, offset: bigint, length: number): Uint8Array | undefined;
   /**
    * Advance the host's orphan sweep by one step. The host owns the sweep and records in
    * the key-value map when each orphan was first seen. Deletes nothing.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function findOrphans(): Sweep;
   /**
    * Destructive: delete orphans that a complete sweep in this term found to be past the
    * grace period. The host rechecks each one just before deleting it. Returns one
    * outcome per id, in input order.
-   * 
-   * Since Aedile 0.1.0.
    */
   export function deleteOrphan(ids: BigUint64Array): Array<DeleteOutcome>;
   /**
    * Destructive: delete up to 1000 parts of composites that the log has destroyed. The host
    * learns the links of live composites in this call, so make it every few seconds. It deletes
    * only parts whose records are all trimmed or deleted.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function reclaimParts(): ReclaimedParts;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

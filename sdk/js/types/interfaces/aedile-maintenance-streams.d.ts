@@ -2,34 +2,24 @@
 declare module 'aedile:maintenance/streams@0.1.0' {
   /**
    * Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function usage(after: StreamId | undefined, limit: number): Array<StreamUsage>;
   /**
    * Like `usage`, with readable bytes.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function readable(after: StreamId | undefined, limit: number): Array<ReadableStream>;
   /**
    * Look up a name in the tick's view. Returns none if it has no stream, or is internal.
-   * 
-   * Since Aedile 0.1.2.
    */
   export function describe(name: string): StreamDescription | undefined;
   /**
    * Every object that holds data of a stream, including multi-stream objects, by object id.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function extents(id: StreamId, after: ObjectId | undefined, limit: number): Array<Extent>;
   /**
    * Destructive: delete streams by name through PicoMQ's API. Deleting a topic deletes all
    * of its partitions. The host rejects a name that is held or internal, or that has
    * streams or records that the tick's view lacks. Returns one answer per name, in input order.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export { _delete as delete };
   function _delete(names: Array<string>): Array<Answer>;
@@ -38,8 +28,6 @@ declare module 'aedile:maintenance/streams@0.1.0' {
    * Unlike `delete`, this also deletes records that are only in the write-ahead log. The name is
    * sealed first, so that a concurrent append fails instead of being lost. PicoMQ cannot seal a topic
    * with several partitions: there, a record that arrives just after the comparison is lost.
-   * 
-   * Since Aedile 0.1.1.
    */
   export function deleteAt(name: string, ends: Array<StreamEnd>): Answer;
   export type ObjectId = import('aedile:maintenance/types@0.1.0').ObjectId;

@@ -2,15 +2,11 @@
 declare module 'aedile:maintenance/uploads@0.1.0' {
   /**
    * List uploads, starting at a cursor from an earlier page.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function scan(cursor: string | undefined, limit: number): UploadPage;
   /**
    * Destructive: abort uploads. The host uses only `key` and `id`, and rechecks that each
    * upload is eligible. Returns one answer per upload, in input order.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function abort(items: Array<Upload>): Array<Answer>;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;

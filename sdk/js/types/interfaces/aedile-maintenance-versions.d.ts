@@ -2,15 +2,11 @@
 declare module 'aedile:maintenance/versions@0.1.0' {
   /**
    * List versions, starting at a cursor from an earlier page.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function scan(cursor: string | undefined, limit: number): VersionPage;
   /**
    * Destructive: delete versions permanently. The host uses only `key` and `id`, and
    * rechecks that each version is eligible. Returns one answer per version, in input order.
-   * 
-   * Since Aedile 0.1.0, commit c876ba0.
    */
   export function purge(items: Array<Version>): Array<Answer>;
   export type TimestampMs = import('aedile:maintenance/types@0.1.0').TimestampMs;

@@ -18,8 +18,6 @@ class Maintenance(Protocol):
         Validate a configuration, given as a JSON object. Called before the first tick with
         that configuration. The error message is shown to the operator.
         
-        Since Aedile 0.1.0.
-        
         Raises: `componentize_py_types.Err(wit_world.imports.str)`
         """
         raise NotImplementedError
@@ -28,8 +26,6 @@ class Maintenance(Protocol):
     def tick(self) -> maintenance.Report:
         """
         Do a bounded amount of work.
-        
-        Since Aedile 0.1.0.
         
         Raises: `componentize_py_types.Err(wit_world.imports.maintenance.Failure)`
         """

@@ -33,8 +33,6 @@ def write(snapshot: bool) -> Archive:
     Archive the log's new rows. The host starts a new chain if `snapshot` is set, or if it
     cannot continue the newest one. Heartbeats and expiries wait for a row that matters.
     
-    Since Aedile 0.1.1.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -42,8 +40,6 @@ def prune(keep_ms: int) -> int:
     """
     Delete the chains that were superseded more than `keep-ms` ago, and return their number.
     The host keeps at least an hour, and always the newest chain with a valid snapshot.
-    
-    Since Aedile 0.1.1.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

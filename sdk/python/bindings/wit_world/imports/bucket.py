@@ -39,8 +39,6 @@ def put(key: str, contents: bytes) -> None:
     """
     Create or replace a file atomically.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -48,8 +46,6 @@ def get(key: str, offset: int, length: int) -> Optional[bytes]:
     """
     Read up to `length` bytes starting at `offset`. Returns fewer bytes at the end of the
     file, and none if the file does not exist.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
@@ -59,8 +55,6 @@ def entries(prefix: str, after: Optional[str], limit: int) -> List[BucketEntry]:
     List the files whose key starts with `prefix`, starting after the key `after`. Only an
     empty page ends the list.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -68,16 +62,12 @@ def delete(key: str) -> None:
     """
     Delete a file. Deleting a missing file succeeds.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
 def copy(source: str, target: str) -> None:
     """
     Copy one of the plugin's files within the store, replacing `target`.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
@@ -88,8 +78,6 @@ def compose(sources: List[str], target: str) -> int:
     of them. This is how to write a file that is larger than one call. The sources are kept.
     Returns the size in bytes.
     
-    Since Aedile 0.1.1.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -98,8 +86,6 @@ def copy_object(id: int, folder: str) -> Copied:
     Copy a live data object within the store to `<folder>/<its key>`. For a composite, the
     objects that it links are copied first. Existing copies are skipped, so repeating an
     interrupted call resumes it.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

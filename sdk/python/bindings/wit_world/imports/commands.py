@@ -65,8 +65,6 @@ def expire_reservations() -> types.Answer:
     Expire every reservation that is past its deadline. The host supplies the time from
     the database clock, so plugins and node clocks cannot affect what expires.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
@@ -74,8 +72,6 @@ def clean_destroyed(ids: List[int]) -> List[types.Answer]:
     """
     Remove marks from the destroyed queue. The host rejects an id if its mark requires a
     storage delete and that delete has not succeeded in this term.
-    
-    Since Aedile 0.1.0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
@@ -85,8 +81,6 @@ def put_kv(entries: List[Put]) -> List[types.Answer]:
     Store values. Keys must start with `aedile/kv/<plugin>/` or a prefix that the
     operator granted.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
@@ -94,16 +88,12 @@ def put_kv_if_absent(entries: List[Put]) -> List[types.Answer]:
     """
     Store values for keys that do not exist. An existing key returns `redundant`.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
 def delete_kv(keys: List[str]) -> List[types.Answer]:
     """
     Remove keys. A missing key returns `redundant`. The prefix rules of `put-kv` apply.
-    
-    Since Aedile 0.1.0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
@@ -113,16 +103,12 @@ def trim_stream(trims: List[Trim]) -> List[types.Answer]:
     Destructive: advance the start offsets of streams. Earlier data can no longer be
     read. The host rejects PicoMQ's internal streams.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
 def delete_stream(streams: List[StreamAt]) -> List[types.Answer]:
     """
     Destructive: delete closed streams with all of their stream objects.
-    
-    Since Aedile 0.1.0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
@@ -132,16 +118,12 @@ def compact_away(compactions: List[Compaction]) -> List[types.Answer]:
     Destructive: remove objects that end at or below their stream's start offset from
     the catalog, and mark them destroyed. The host rejects any other object.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
 def transfer_stream(transfers: List[Transfer]) -> List[types.Answer]:
     """
     Destructive: request the transfer of streams to other nodes.
-    
-    Since Aedile 0.1.0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """

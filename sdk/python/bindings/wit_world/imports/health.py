@@ -64,8 +64,6 @@ def jobs(after: Optional[str], limit: int) -> List[JobHealth]:
     """
     Jobs by name. Paginated as in `state`. The list may be empty in a dry run.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError

@@ -70,16 +70,12 @@ def send(request: Request) -> Response:
     Send a request and wait for the whole response. Delivery is at least once: a tick can
     run again after a failover. A dry run sends nothing and returns an empty 200 response.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
 def exchange(request: Request, options: Options) -> Exchanged:
     """
     Like `send`, with options for redirects and compressed bodies.
-    
-    Since Aedile 0.1.4.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

@@ -18,73 +18,53 @@ def now() -> int:
     """
     The tick's time, from the database clock. It is constant during the tick, which
     keeps ticks deterministic.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def plugin() -> str:
     """
     Name of the plugin as it was deployed.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def node() -> str:
     """
     Name of the node that holds the lease.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def epoch() -> int:
     """
     Epoch of the lease: the fencing token of this term.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def config() -> str:
     """
     The plugin's configuration as JSON text: an object, `{}` if none was given.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def cpu_left_ms() -> int:
     """
     Remaining CPU time for this tick, in milliseconds.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def wall_left_ms() -> int:
     """
     Remaining wall-clock time for this tick, in milliseconds.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def should_stop() -> bool:
     """
     True once the tick should return: the node is stopping, the lease is ending or the
     budget is nearly exhausted. A tick that keeps running is interrupted.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def seed() -> int:
     """
     A seed for pseudo-random choices. Rerunning the same tick, as a plan does, gives the
     same seed.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def random() -> int:
     """
     The next number of `wasi:random`'s generator, for a module without WASI. It is
     unpredictable in a live tick, and derives from `seed` in a dry run.
-    
-    Since Aedile 0.1.4.
     """
     raise NotImplementedError

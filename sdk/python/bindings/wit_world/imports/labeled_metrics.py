@@ -28,15 +28,11 @@ class Label:
 def count(name: str, labels: List[Label], by: int) -> None:
     """
     Add to a counter.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     """
     raise NotImplementedError
 def gauge(name: str, labels: List[Label], value: float) -> None:
     """
     Set a gauge. It is removed when a later tick succeeds without setting it. Ticks that
     continue one another through `more` count as one.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     """
     raise NotImplementedError

@@ -27,7 +27,5 @@ def log(level: Level, message: str) -> None:
     """
     Write one line to the host's log under the plugin's name. Control characters are
     escaped. Lines that exceed the tick's log budget are dropped and counted.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError

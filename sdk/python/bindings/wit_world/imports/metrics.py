@@ -18,14 +18,10 @@ def count(name: str, by: int) -> None:
     """
     Add to a counter. Names are lower-case words joined by underscores, at most 64 bytes
     long. A tick may use 64 names; further names are dropped and counted.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def gauge(name: str, value: float) -> None:
     """
     Set a gauge.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError

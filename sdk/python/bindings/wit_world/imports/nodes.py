@@ -26,8 +26,6 @@ def status(after: Optional[int], limit: int) -> List[NodeStatus]:
     """
     Registered nodes by id, from the tick's view. Paginated as in `state`.
     
-    Since Aedile 0.1.1.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError

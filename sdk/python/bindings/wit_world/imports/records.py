@@ -83,8 +83,6 @@ def read(id: int, offset: int, limit: int) -> RecordPage:
     Reading extends a stream's TTL, so a dry run skips the records of such a stream, and reports
     the plugin as not exercised.
     
-    Since Aedile 0.1.1.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -92,8 +90,6 @@ def create(name: str, content_type: str) -> int:
     """
     Create a stream, unless the name exists. Returns its id, or that of a topic's first
     partition. An existing stream keeps its content type. Needs the same grant as `append`.
-    
-    Since Aedile 0.1.2.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
@@ -103,8 +99,6 @@ def append(id: int, offset: int, items: List[NewRecord]) -> int:
     Append 1 to 10,000 records, all or none, if the stream ends at `offset`. Returns the new end
     offset. Their keys, headers and bodies may total 4 MiB. Needs the grant `records.append:PREFIX`,
     with a prefix of the stream's name. The host refuses PicoMQ's internal streams.
-    
-    Since Aedile 0.1.2.
     
     Raises: `componentize_py_types.Err(wit_world.imports.records.AppendError)`
     """

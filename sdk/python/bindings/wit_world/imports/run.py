@@ -72,8 +72,6 @@ def input() -> Optional[str]:
     """
     The JSON text of `aedile plugin run --input`, or none if the run has no input. Every tick
     of the run gets the same value, also after a failover. Needs the grant `run.input`.
-    
-    Since Aedile 0.1.1.
     """
     raise NotImplementedError
 def current() -> Info:
@@ -82,8 +80,6 @@ def current() -> Info:
     makes the id durable before it first returns it, and fails with a temporary error, such as
     `unavailable`, if it cannot. Needs no grant, and does not count as a command.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -91,23 +87,17 @@ def current_trigger() -> Trigger:
     """
     What started the tick's run. Unlike `current`, it stores nothing, so an idle tick that calls
     it appends nothing to the log. Needs no grant.
-    
-    Since Aedile 0.1.4.
     """
     raise NotImplementedError
 def attempt() -> AttemptInfo:
     """
     The tick's attempt, as it is now. It stores nothing, and needs no grant.
-    
-    Since Aedile 0.2.0.
     """
     raise NotImplementedError
 def totals() -> RunTotals:
     """
     The run's totals before this tick; zero in a dry run. A tick that calls this must describe
     the whole run in its summary, because the host then adds no totals to it. Needs no grant.
-    
-    Since Aedile 0.2.0.
     """
     raise NotImplementedError
 def pause(reason: str) -> None:
@@ -115,7 +105,5 @@ def pause(reason: str) -> None:
     Says that the run must wait, and why. Return a report next. Unless the tick fails, it is then
     neither a success nor a failure: the host closes its connections, and continues the run with
     another tick after 1 to 15 s, whatever `more` says. Needs no grant.
-    
-    Since Aedile 0.2.0.
     """
     raise NotImplementedError

@@ -22,8 +22,6 @@ def get(name: str) -> str:
     Fails with `not-configured` if the node does not list the name for this plugin, and with
     `unavailable` if it cannot read the value.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError

@@ -147,8 +147,6 @@ def dialect(database: str) -> str:
     The database's dialect: `postgres`, `mysql` (also for MariaDB) or `sqlite`. Needs the grant
     `sql.query`.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """
     raise NotImplementedError
@@ -156,8 +154,6 @@ def query(database: str, statement: str, parameters: List[Value]) -> ResultSet:
     """
     Run one statement that reads. It joins the open transaction, and is read-only if there is
     none. Needs the grant `sql.query`.
-    
-    Since Aedile 0.1.4.
     
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """
@@ -168,8 +164,6 @@ def begin(database: str, key: Optional[str]) -> Start:
     key has 1 to 512 bytes; using it again in a tick that has seen it committed is an error.
     Needs the grant `sql.execute`.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """
     raise NotImplementedError
@@ -178,8 +172,6 @@ def execute(database: str, statement: str, parameters: List[Value]) -> ResultSet
     Run one statement in the open transaction. An error rolls back the whole transaction, and
     further statements fail until `commit` or `rollback` ends it. A dry run only prepares the
     statement. Needs the destructive grant `sql.execute`.
-    
-    Since Aedile 0.1.4.
     
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """
@@ -190,8 +182,6 @@ def commit(database: str, stored: bytes) -> None:
     transaction ends in any case. After an error other than `outcome-unknown`, nothing was
     committed. Needs the grant `sql.execute`.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """
     raise NotImplementedError
@@ -200,8 +190,6 @@ def rollback(database: str) -> None:
     Roll back the open transaction, if any. The end of the tick does the same. Needs the grant
     `sql.execute`.
     
-    Since Aedile 0.1.4.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """
     raise NotImplementedError
@@ -209,8 +197,6 @@ def autocommit(database: str, statement: str, parameters: List[Value]) -> Result
     """
     Run and commit one statement outside a transaction, such as `SET` or `VACUUM`. A repeated
     tick repeats it. Needs the grant `sql.execute`.
-    
-    Since Aedile 0.1.4.
     
     Raises: `componentize_py_types.Err(wit_world.imports.sql.SqlError)`
     """

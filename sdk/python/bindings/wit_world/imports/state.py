@@ -118,94 +118,68 @@ class Counts:
 def applied_index() -> int:
     """
     Index of the last log row that the view contains.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def sizes() -> Counts:
     """
     Entry counts of the state. Takes constant time.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def lapsed_reservations(limit: int) -> List[Reservation]:
     """
     Reservations past their deadline at the tick's time, ordered by deadline and id.
     There is no cursor, because one `expire-reservations` removes them all.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def lapsed_count(limit: int) -> int:
     """
     Number of reservations past their deadline at the tick's time, up to `limit`.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def destroyed(after: Optional[int], limit: int) -> List[Mark]:
     """
     The destroyed queue in order, excluding objects that are parked or in backoff.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def objects(after: Optional[int], limit: int) -> List[Object]:
     """
     Objects by id.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def object_ids(after: Optional[int], limit: int) -> List[int]:
     """
     Object ids in order. Much cheaper than fetching the full records.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def get_object(id: int) -> Optional[Object]:
     """
     One object.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def stream_objects(id: int, after: Optional[StreamCursor], limit: int) -> List[StreamObject]:
     """
     Objects of one stream, by first offset and id.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def streams(after: Optional[int], limit: int) -> List[Stream]:
     """
     Streams by id.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def get_stream(id: int) -> Optional[Stream]:
     """
     One stream.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def nodes(after: Optional[int], limit: int) -> List[Node]:
     """
     Registered nodes by id.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def kv_get(key: str) -> Optional[bytes]:
     """
     The value of a key. A key that the job may not read, such as another job's, ends the
     tick.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def kv_scan(prefix: str, after: Optional[str], limit: int) -> List[KvEntry]:
@@ -213,14 +187,10 @@ def kv_scan(prefix: str, after: Optional[str], limit: int) -> List[KvEntry]:
     Entries whose key starts with `prefix`, in byte order. A page ends early when it
     reaches the size limit of a host call. The keys that the job may not read are left out,
     and a prefix that could have no others ends the tick.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError
 def kv_keys(prefix: str, after: Optional[str], limit: int) -> List[str]:
     """
     Like `kv-scan`, but returns only the keys.
-    
-    Since Aedile 0.1.0.
     """
     raise NotImplementedError

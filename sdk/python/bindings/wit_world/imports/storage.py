@@ -123,8 +123,6 @@ def delete(ids: List[int]) -> List[DeleteOutcome]:
     Delete destroyed objects from storage. The host decides whether each object is safe
     to delete. Returns one outcome per id, in input order.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
@@ -132,16 +130,12 @@ def list(prefix: str, after: Optional[str], limit: int) -> List[Stored]:
     """
     List keys under `prefix` in the store's order, starting after the key `after`.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
 def head(id: int) -> Optional[Stored]:
     """
     Get an object's metadata, or none if it is not in the store.
-    
-    Since Aedile 0.1.0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
@@ -151,8 +145,6 @@ def read(id: int, offset: int, length: int) -> Optional[bytes]:
     Read up to `length` bytes of an object, starting at `offset`. Returns fewer bytes at
     the end of the object, and none if the object does not exist.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
@@ -160,8 +152,6 @@ def find_orphans() -> Sweep:
     """
     Advance the host's orphan sweep by one step. The host owns the sweep and records in
     the key-value map when each orphan was first seen. Deletes nothing.
-    
-    Since Aedile 0.1.0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
@@ -172,8 +162,6 @@ def delete_orphan(ids: List[int]) -> List[DeleteOutcome]:
     grace period. The host rechecks each one just before deleting it. Returns one
     outcome per id, in input order.
     
-    Since Aedile 0.1.0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.HostError)`
     """
     raise NotImplementedError
@@ -182,8 +170,6 @@ def reclaim_parts() -> ReclaimedParts:
     Destructive: delete up to 1000 parts of composites that the log has destroyed. The host
     learns the links of live composites in this call, so make it every few seconds. It deletes
     only parts whose records are all trimmed or deleted.
-    
-    Since Aedile 0.1.1.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

@@ -74,16 +74,12 @@ def usage(after: Optional[int], limit: int) -> List[StreamUsage]:
     """
     Streams by id. Names may be missing unless the key `aedile/names/status` is `complete`.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
 def readable(after: Optional[int], limit: int) -> List[ReadableStream]:
     """
     Like `usage`, with readable bytes.
-    
-    Since Aedile 0.1.1.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
@@ -92,16 +88,12 @@ def describe(name: str) -> Optional[StreamDescription]:
     """
     Look up a name in the tick's view. Returns none if it has no stream, or is internal.
     
-    Since Aedile 0.1.2.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
 def extents(id: int, after: Optional[int], limit: int) -> List[Extent]:
     """
     Every object that holds data of a stream, including multi-stream objects, by object id.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
@@ -112,8 +104,6 @@ def delete(names: List[str]) -> List[types.Answer]:
     of its partitions. The host rejects a name that is held or internal, or that has
     streams or records that the tick's view lacks. Returns one answer per name, in input order.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -123,8 +113,6 @@ def delete_at(name: str, ends: List[StreamEnd]) -> types.Answer:
     Unlike `delete`, this also deletes records that are only in the write-ahead log. The name is
     sealed first, so that a concurrent append fails instead of being lost. PicoMQ cannot seal a topic
     with several partitions: there, a record that arrives just after the comparison is lost.
-    
-    Since Aedile 0.1.1.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

@@ -36,8 +36,6 @@ def scan(cursor: Optional[str], limit: int) -> UploadPage:
     """
     List uploads, starting at a cursor from an earlier page.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -45,8 +43,6 @@ def abort(items: List[Upload]) -> List[types.Answer]:
     """
     Destructive: abort uploads. The host uses only `key` and `id`, and rechecks that each
     upload is eligible. Returns one answer per upload, in input order.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """

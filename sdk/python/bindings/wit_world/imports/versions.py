@@ -38,8 +38,6 @@ def scan(cursor: Optional[str], limit: int) -> VersionPage:
     """
     List versions, starting at a cursor from an earlier page.
     
-    Since Aedile 0.1.0, commit c876ba0.
-    
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
     raise NotImplementedError
@@ -47,8 +45,6 @@ def purge(items: List[Version]) -> List[types.Answer]:
     """
     Destructive: delete versions permanently. The host uses only `key` and `id`, and
     rechecks that each version is eligible. Returns one answer per version, in input order.
-    
-    Since Aedile 0.1.0, commit c876ba0.
     
     Raises: `componentize_py_types.Err(wit_world.imports.types.CallError)`
     """
