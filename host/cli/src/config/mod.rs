@@ -5,6 +5,7 @@
 
 mod admin;
 mod databases;
+mod deletes;
 mod error;
 mod file;
 mod http;
@@ -22,7 +23,6 @@ mod warnings;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Display;
-use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{JobSpec, OrphanOptions, SecretAccess, Services};
+use aedile_runtime::{JobSpec, SecretAccess, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -338,12 +338,6 @@ impl Config {
         StoreOptions::default()
     }
 
-    /// The grace period of uploads or versions. Zero is refused because it could mean "off".
-    pub(crate) fn grace(&self, setting: Setting) -> Result<Option<Duration>, ConfigError> {
-        let ten_years = Duration::from_hours(87_660);
-        self.duration(setting, Duration::from_secs(1), ten_years)
-    }
-
     fn append_bytes(&self) -> Result<Option<u64>, ConfigError> {
         let parse = |text| match value::size(text)? {
             ..0x10_0000 => Err(format!("`{text}` is too small: use at least 1MiB")),
@@ -508,23 +502,6 @@ impl Config {
         }
     }
 
-    /// Maximum number of objects to delete per second.
-    pub(crate) fn delete_rate(&self) -> Result<Option<NonZeroU32>, ConfigError> {
-        let Some(text) = self.text(settings::DELETE_RATE) else {
-            return Ok(None);
-        };
-        match text.trim().parse() {
-            Ok(keys @ 1..=1_000_000) => Ok(NonZeroU32::new(keys)),
-            _ => Err(self.invalid(
-                settings::DELETE_RATE,
-                format!(
-                    "`{text}` is not a rate from 1 to 1000000 objects per second; leave it \
-                     unset for no limit"
-                ),
-            )),
-        }
-    }
-
     /// The settings of a built-in plugin.
     pub(crate) fn plugin(&self, name: &str) -> JobSpec {
         self.plugins.get(name).cloned().unwrap_or_else(|| JobSpec {
@@ -567,48 +544,6 @@ impl Config {
                 })
             })
             .collect()
-    }
-
-    /// The undelete window: how long a destroyed object is kept. `None` if it is not set.
-    pub(crate) fn min_age(&self) -> Result<Option<Duration>, ConfigError> {
-        let longest = Duration::from_secs(365 * 24 * 3600);
-        let age = self.duration(settings::MIN_AGE, Duration::ZERO, longest)?;
-        if age.is_some_and(|age| !age.is_zero() && age < Duration::from_secs(1)) {
-            let reason = "must be 0s or at least 1s".to_owned();
-            return Err(self.invalid(settings::MIN_AGE, reason));
-        }
-        Ok(age)
-    }
-
-    /// Options of the orphan sweep.
-    pub(crate) fn orphans(&self) -> Result<OrphanOptions, ConfigError> {
-        let defaults = OrphanOptions::default();
-        let grace = self.duration(
-            settings::ORPHAN_GRACE,
-            Duration::ZERO,
-            OrphanOptions::LONGEST_GRACE,
-        )?;
-        if let Some(grace) = grace.filter(|grace| *grace < OrphanOptions::SHORTEST_GRACE)
-            && !grace.is_zero()
-        {
-            return Err(self.invalid(
-                settings::ORPHAN_GRACE,
-                format!(
-                    "`{}` is too short: use 0s or at least {}",
-                    humantime::format_duration(grace),
-                    humantime::format_duration(OrphanOptions::SHORTEST_GRACE)
-                ),
-            ));
-        }
-        Ok(OrphanOptions {
-            grace: grace.unwrap_or(defaults.grace),
-            breaker_count: self
-                .count(settings::ORPHAN_BREAKER_COUNT, 0, u64::MAX)?
-                .unwrap_or(defaults.breaker_count),
-            breaker_percent: self
-                .count(settings::ORPHAN_BREAKER_PERCENT, 0, 100)?
-                .unwrap_or(defaults.breaker_percent),
-        })
     }
 
     /// The error for an invalid value, naming its source and masking secrets.
