@@ -39,6 +39,9 @@ pub struct ClusterPlugin {
     /// Whether that node stores the health of the jobs that it leads.
     #[serde(skip)]
     pub(crate) stores_health: bool,
+    /// The start of its last tick, if an input keeps that out of its health.
+    #[serde(skip)]
+    pub(crate) input_tick: Option<i64>,
 }
 
 /// The settings that a plugin runs with.
@@ -115,6 +118,8 @@ pub fn cluster_plugins(
                         .and_then(|heartbeat| heartbeat.canary_error(&plugin.name))
                         .map(str::to_owned),
                     stores_health: heartbeat.is_none_or(|heartbeat| heartbeat.stores_health),
+                    input_tick: heartbeat
+                        .and_then(|heartbeat| heartbeat.input_ticks.get(&plugin.name).copied()),
                     status: plugin.clone(),
                     waits_for: waiting::of_plugin(plugin, wait, &status.problems, leads, leases),
                 });

@@ -37,6 +37,9 @@ pub struct Heartbeat {
     /// Why canaries fail or wait, by plugin.
     #[serde(default)]
     pub(crate) canary_errors: BTreeMap<String, String>,
+    /// The start of each job's last tick, if its input keeps that out of the job's health.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) input_ticks: BTreeMap<String, i64>,
     /// What due runs wait for, by plugin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) waits: BTreeMap<String, Wait>,

@@ -294,6 +294,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         activity: context.plugins.stats.activities.report(),
         permissions: permissions.collect(),
         canary_errors: context.plugins.stats.canary_errors(),
+        input_ticks: context.plugins.stats.input_ticks(),
         waits: context.plugins.stats.waits(),
         may_have_copy: context.admission.may_have_copy(&deps.log),
         zone_rules: zone_rules().to_owned(),

@@ -46,6 +46,8 @@ struct Entry {
     /// What its due run waits for.
     wait: Option<Wait>,
     last: Option<LastTick>,
+    /// Whether `last` had an input that keeps it out of the job's health.
+    last_had_input: bool,
     ticks: u64,
     failed: u64,
     cpu: Duration,
@@ -327,6 +329,14 @@ impl PluginStats {
             .collect()
     }
 
+    /// The start of each job's last tick, if its input keeps that out of the job's health.
+    pub(crate) fn input_ticks(&self) -> BTreeMap<String, i64> {
+        (self.entries().iter())
+            .filter(|(_, entry)| entry.last_had_input)
+            .filter_map(|(name, entry)| Some((name.clone(), entry.last.as_ref()?.started)))
+            .collect()
+    }
+
     /// Clears the scheduling state of the plugins under `lease` when its term ends.
     pub(crate) fn term_ended(&self, set: &PluginSet, lease: Option<&str>) {
         let others = |name: &str| {
@@ -508,6 +518,7 @@ impl Entry {
         self.ticks += 1;
         self.failed += u64::from(ticked.end.failure.is_some());
         self.cpu += ticked.usage.cpu;
+        self.last_had_input = !health_report::counts(loaded, ticked.had_input);
         self.last = Some(LastTick {
             started: ticked.started.0,
             took_ms: u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX),

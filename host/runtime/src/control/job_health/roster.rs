@@ -249,7 +249,8 @@ impl Facts {
         let status = &leader.status;
         if let Some(last) = status.last.as_ref().filter(|last| Some(last.started) > self.active_at)
             && let Some(result) = RunResult::of_outcome(&last.outcome, last.started, last.took_ms)
-            // A request with an input leaves the count alone.
+            && leader.input_tick != Some(last.started)
+            // A leader of 0.1.5 does not report inputs, but they leave the count alone.
             && result.succeeded == (status.failures == 0)
         {
             let attempt = Attempt {
