@@ -18,9 +18,9 @@ try {
   assert.doesNotMatch(await page.locator('body').innerText(), /PicoMQ|Backlog|Reclaim/);
   await page.screenshot({ path: `${process.env.SHOTS}/standalone.png`, fullPage: true });
 
-  await page.locator('.nodes li', { hasText: /\D3 plugins/ }).waitFor();
-  const choices = await page.getByLabel('Plugin').locator('option').allTextContents();
-  assert.deepEqual(choices.sort(), ['All plugins', 'backup', 'broken', 'notes']);
+  await page.locator('.nodes li', { hasText: /\D3 jobs/ }).waitFor();
+  const choices = await page.getByLabel(/^Job(?!s)/).locator('option').allTextContents();
+  assert.deepEqual(choices.sort(), ['All jobs', 'backup', 'broken', 'notes']);
 
   const summaries = await page.evaluate(async () => {
     const { groupSummary } = await import(`${location.origin}/assets/groups.js`);

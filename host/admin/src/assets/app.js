@@ -218,8 +218,8 @@ async function unlock() {
 }
 
 const QUESTIONS = {
-  enable: (name) => [`Enable ${name}?`, 'The plugin will resume running on the leader.', 'Enable'],
-  disable: (name) => [`Disable ${name}?`, 'The plugin will stop on all nodes until you enable it again. A tick in progress finishes first.', 'Disable'],
+  enable: (name) => [`Enable ${name}?`, 'The job will resume running on the leader.', 'Enable'],
+  disable: (name) => [`Disable ${name}?`, 'The job will stop on all nodes until you enable it again. A tick in progress finishes first.', 'Disable'],
   promote: (name) => [`Promote the canary of ${name}?`, 'It will replace the live version, with its own settings, whatever its dry runs have shown.', 'Promote'],
   withdraw: (name) => [`Withdraw the candidate of ${name}?`, 'The live version will keep running with its current settings.', 'Withdraw'],
   rollback: (name, to) => [`Roll back ${name} to revision ${to}?`, 'This restores the module, configuration, schedule and limits of that revision. Grants revoked since then stay revoked.', 'Roll back'],

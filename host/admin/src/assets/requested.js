@@ -230,7 +230,7 @@ export function createRequested(api) {
     const options = [...new Set(['', ...values, current])];
     return h('label', { class: 'filter' }, h('span', { class: 'hidden' }, label),
       h('select', { id: `filter-${field}`, onchange }, options.map((value) =>
-        h('option', { key: value, value, selected: value === current }, value || `All ${field}s`))));
+        h('option', { key: value, value, selected: value === current }, value || `All ${label.toLowerCase()}s`))));
   }
 
   function pager() {
@@ -244,7 +244,7 @@ export function createRequested(api) {
   /** @param {RequestedRun} run */
   function facts(run) {
     return h('div', { class: 'panel more', id: 'request-facts' }, h('dl', { class: 'facts' },
-      fact('Plugin', h('a', { href: `#/plugins/${run.plugin}` }, run.plugin)),
+      fact('Job', h('a', { href: `#/plugins/${run.plugin}` }, run.plugin)),
       run.run_id && fact('Run id', run.run_id),
       fact('Requested', moment(run.at)),
       run.ended !== null && fact('Ended', moment(run.ended)),
@@ -289,7 +289,7 @@ export function createRequested(api) {
     page: (writes, plugins) => h('section', { 'aria-labelledby': 'requested' }, shown.selection?.id
       ? [heading('Requested run', h('a', { href: link({}) }, 'All requests')), list(writes), shown.runs?.map(facts)]
       : [
-        heading('Requested runs', filter('plugin', 'Plugin', plugins), filter('state', 'State', STATES)),
+        heading('Requested runs', filter('plugin', 'Job', plugins), filter('state', 'State', STATES)),
         list(writes),
         pager(),
       ]),

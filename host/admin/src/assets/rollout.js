@@ -37,7 +37,7 @@ function progress({ canary, record }) {
   const runs = `${number(canary.done)} of ${count(canary.of, 'dry run')}`;
   return [
     h('progress', { max: canary.of, value: canary.done, 'aria-label': 'Dry runs of the canary' }),
-    h('p', { id: 'canary-progress' }, record.enabled ? `${runs}, ${number(canary.differing)} with a different result` : 'Paused while the plugin is disabled.'),
+    h('p', { id: 'canary-progress' }, record.enabled ? `${runs}, ${number(canary.differing)} with a different result` : 'Paused while the job is disabled.'),
     canary.last && h('p', { class: 'warn' }, `Last difference: ${canary.last}`),
     canary.awaits_promotion && h('p', { class: 'warn', id: 'awaits-promotion' }, `It waits for you to promote it, because ${canary.awaits_promotion}`),
   ];

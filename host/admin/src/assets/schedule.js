@@ -173,7 +173,7 @@ export function createSchedule(api, reload) {
    */
   function action(plugin, writes) {
     if (editor) return form(plugin, editor);
-    if (!plugin.live) return h('p', { class: 'calm' }, 'It has no live revision to change. A plugin from a directory takes its schedule from its settings file.');
+    if (!plugin.live) return h('p', { class: 'calm' }, 'It has no live revision to change. A job from a plugin directory takes its schedule from its settings file.');
     if (!writes) return h('p', { class: 'calm' }, 'This node has no admin token, so change it with ', h('code', null, `aedile plugin set ${plugin.plugin}`), '.');
     return h('button', { id: 'change-schedule', onclick: () => open(plugin) }, 'Change…');
   }

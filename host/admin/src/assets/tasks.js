@@ -177,7 +177,7 @@ export function createTasks(api) {
     explain: (object) => query('explanation', () => api.post(`objects/${encodeURIComponent(object)}/explain`, {})),
     freeze: () => change({
       title: 'Freeze all maintenance?',
-      text: 'No Aedile node will run a plugin, including backups, until the freeze ends.',
+      text: 'No Aedile node will run a job, including backups, until the freeze ends.',
       button: 'Freeze',
       fields: [duration('Until unfrozen')],
     }, ({ ms, ...by }) => api.post('lease/freeze', { ...by, ...(ms && { for_ms: Number(ms) }) })),

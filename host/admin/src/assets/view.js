@@ -318,9 +318,9 @@ function runs(s, act) {
   const running = s.overview.running.filter((run) => !s.filter.failed && [run.plugin, ''].includes(s.plugin ?? s.filter.plugin));
   return h('section', { 'aria-labelledby': 'runs' },
     h('div', { class: 'head' }, h('h2', { id: 'runs' }, 'Runs'),
-      !s.plugin && h('label', { class: 'filter' }, h('span', { class: 'hidden' }, 'Plugin'),
+      !s.plugin && h('label', { class: 'filter' }, h('span', { class: 'hidden' }, 'Job'),
         h('select', { value: s.filter.plugin, onchange: (event) => act.filter({ plugin: event.target.value }) },
-          h('option', { value: '' }, 'All plugins'),
+          h('option', { value: '' }, 'All jobs'),
           names.map((name) => h('option', { key: name, value: name }, name)))),
       h('label', { class: 'filter' },
         h('input', { type: 'checkbox', checked: s.filter.failed, onchange: (event) => act.filter({ failed: event.target.checked }) }),
@@ -353,7 +353,7 @@ function nodes(s, act) {
       h('li', { key: node.node, class: 'row' },
         h('strong', null, node.node),
         chip(...role(s, node)),
-        h('span', { class: 'last' }, node.status?.detail || `${count(node.listed_plugins, 'plugin')}, log row ${number(node.applied_index)}`),
+        h('span', { class: 'last' }, node.status?.detail || `${count(node.listed_plugins, 'job')}, log row ${number(node.applied_index)}`),
         h('span', { class: 'next' }, `${node.version}, seen ${ago(node.seen, at)}`)))),
     s.overview.writes && s.overview.leader.holder && !s.overview.leader.native && h('p', { class: 'under' },
       h('button', { onclick: act.stepDown, id: 'step-down' }, 'Ask the leader to step down…')));
@@ -373,7 +373,7 @@ function named(s) {
       return h('li', { key: of.name, class: 'row' },
         h('strong', null, of.name),
         holder ? chip('good', 'held') : chip('bad', of.frozen ? 'frozen' : 'no holder'),
-        h('span', { class: 'last' }, holder ?? (of.frozen ? `by ${of.frozen}` : 'Its plugins are not running.')),
+        h('span', { class: 'last' }, holder ?? (of.frozen ? `by ${of.frozen}` : 'Its jobs are not running.')),
         h('span', { class: 'next' }, holder && `${span(own?.authority_ms ?? of.left_ms)} left`));
     })));
 }
