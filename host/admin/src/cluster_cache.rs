@@ -6,6 +6,8 @@ use std::sync::Arc;
 use aedile_clock::BootInstant;
 use aedile_log::{NodeRecord, RunRecord};
 use aedile_runtime::LeaseStatus;
+use aedile_runtime::Status;
+use aedile_runtime::control::Heartbeats;
 
 /// How many runs, and how many terms, the cache holds. A node remembers at least as many of its own.
 pub(crate) const MAX_RUNS: usize = 200;
@@ -38,6 +40,16 @@ pub(crate) struct ClusterCache {
 }
 
 impl ClusterCache {
+    /// The heartbeats, with this node's current status.
+    pub(crate) fn heartbeats<'a>(&'a self, own: &'a Status) -> Heartbeats<'a> {
+        Heartbeats {
+            own: Some(own),
+            nodes: &self.nodes,
+            leases: &self.leases,
+            read_at: self.now,
+        }
+    }
+
     /// Sets `due` and `settled` from the previous poll.
     pub(crate) fn after(self, before: &Self) -> Self {
         // The log can shrink when a backup is restored; do not wait for removed rows.

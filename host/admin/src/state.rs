@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, watch};
 use aedile_ops::listed_jobs;
 use aedile_ops::runs::RunSearch;
-use aedile_runtime::control::{ClusterPlugin, cluster_plugins};
+use aedile_runtime::control::{ClusterPlugin, Jobs};
 use aedile_runtime::{JobHealth, Observer, Status, known_facts};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -92,21 +92,26 @@ impl AppState {
         self.cache.borrow().clone()
     }
 
-    /// The cluster's plugins, given this node's current status.
-    pub(crate) fn plugins(&self, own: &Status) -> Vec<ClusterPlugin> {
+    /// The best report on each job, given this node's current status.
+    pub(crate) fn reports(&self, own: &Status) -> Vec<ClusterPlugin> {
+        self.cache().heartbeats(own).reports()
+    }
+
+    /// The status of all jobs, given this node's current one.
+    pub(crate) fn jobs(&self, own: &Status) -> Jobs {
+        let (view, facts) = (self.observer.log().view(), known_facts(&self.observer));
         let cache = self.cache();
-        cluster_plugins(Some(own), &cache.nodes, &cache.leases, cache.now)
+        Jobs::join(
+            &view.state,
+            &facts,
+            cache.heartbeats(own),
+            self.database_now(),
+        )
     }
 
-    /// The health of all jobs, by name, given the cluster's plugins.
-    pub(crate) fn jobs(&self, plugins: &[ClusterPlugin]) -> Vec<JobHealth> {
-        let state = &self.observer.log().view().state;
-        known_facts(&self.observer).assess(state, &self.cache().nodes, plugins, self.database_now())
-    }
-
-    /// Those of them that a summary shows, in its order.
-    pub(crate) fn listed_jobs(&self, plugins: &[ClusterPlugin]) -> Vec<JobHealth> {
-        listed_jobs(&self.observer.log().view().state, self.jobs(plugins))
+    /// The health of the jobs that a summary shows, in its order.
+    pub(crate) fn listed(&self, jobs: &Jobs) -> Vec<JobHealth> {
+        listed_jobs(&self.observer.log().view().state, jobs)
     }
 
     /// The newest `limit` runs that match.

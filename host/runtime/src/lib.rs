@@ -99,6 +99,7 @@ pub use model::join_clauses;
 pub use model::keyed_writes::RECENT_ENTRIES;
 pub use model::not_exercised::{PREPARED_WRITES, shown_result};
 pub use model::options::{Builtin, Retries, RuntimeOptions};
+pub use model::origin::Origin;
 pub use model::outcome::RunOutcome;
 pub use model::reclaimed::{Reclaimed, ReclaimedTotals, WithReclaimed};
 pub use model::report::{Outcome, PassTotals};

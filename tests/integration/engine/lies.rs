@@ -46,7 +46,7 @@ async fn tried(name: &str) -> Trial {
 
 fn first(trial: &Trial) -> &TrialTick {
     let tick = trial.ticks.first().expect("it ticked");
-    assert_eq!(tick.outcome, "done", "{trial:#?}");
+    assert_eq!(tick.outcome.as_str(), "done", "{trial:#?}");
     tick
 }
 

@@ -8,6 +8,7 @@ use aedile_clock::{SharedClock, SystemClock, watch};
 use aedile_engine::{Engine, EngineOptions, Grant};
 use aedile_lease::{Authority, Keeper, Leadership, LeaseOptions, Term};
 use aedile_log::{Log, LogOptions};
+use aedile_runtime::Origin;
 use aedile_runtime::{
     Builtin, JobSpec, Parts, PluginStatus, Role, Runtime, RuntimeHandle, RuntimeOptions, Services,
     Status,
@@ -217,7 +218,7 @@ fn builtin(name: &str, bytes: &[u8]) -> Builtin {
 fn builtins(status: &Status) -> Vec<&PluginStatus> {
     let plugins = status.plugins.iter();
     plugins
-        .filter(|plugin| plugin.origin == "built-in")
+        .filter(|plugin| plugin.origin == Origin::Builtin(None))
         .collect()
 }
 
@@ -234,14 +235,14 @@ fn is_of(origin: &str, name: &str) -> bool {
 /// If it is not what was expected.
 pub(crate) fn ended(status: &Status, name: &str, expected: Expected) -> Option<()> {
     let mut plugins = status.plugins.iter();
-    let plugin = plugins.find(|plugin| is_of(&plugin.origin, name));
+    let plugin = plugins.find(|plugin| is_of(&plugin.origin.to_string(), name));
     let mut problems = status.problems.iter();
-    let problem = problems.find(|problem| is_of(&problem.origin, name));
+    let problem = problems.find(|problem| is_of(&problem.origin.to_string(), name));
     match expected {
         Expected::Ends(outcome, text) => {
             assert!(problem.is_none(), "{name}: {problem:?}");
             let last = plugin?.last.as_ref()?;
-            assert_eq!(last.outcome, outcome, "{name}: {last:?}");
+            assert_eq!(last.outcome.as_str(), outcome, "{name}: {last:?}");
             assert!(last.summary.contains(text), "{name}: {last:?}");
         }
         Expected::Refused(text) => {

@@ -64,7 +64,7 @@ fn plugin_is_dropped_in_replaced_broken_and_removed() {
     cluster.write("plugins/kv_ttl.wasm", "this is no module");
     let problem = &status(&mut cluster, &node, |status| !status.problems.is_empty()).problems[0];
     assert!(
-        problem.keeps_running && problem.origin.ends_with("kv_ttl.wasm"),
+        problem.keeps_running && problem.origin.to_string().ends_with("kv_ttl.wasm"),
         "{problem:?}"
     );
     assert_contains(&problem.text.to_lowercase(), "wasm");
@@ -138,7 +138,7 @@ fn deployed_plugin_displaces_a_file_of_the_same_name() {
         "on-demand = true",
     );
     cluster.plugin_on(&node, "noter", |plugin| {
-        plugin.origin.ends_with("noter.wasm") && plugin.wanted.is_none()
+        plugin.origin.to_string().ends_with("noter.wasm") && plugin.wanted.is_none()
     });
     cluster.deploy(&Module::noter("noter", "0.2.0", "deployed", "1"), |_| {});
     cluster.wait_for_key(&key("noter", "deployed"));
@@ -147,7 +147,7 @@ fn deployed_plugin_displaces_a_file_of_the_same_name() {
     assert_contains(&problem.text, "remove the file");
     cluster.revise("noter", Action::Remove, |record| record.removed = true);
     cluster.plugin_on(&node, "noter", |plugin| {
-        plugin.origin.ends_with("noter.wasm")
+        plugin.origin.to_string().ends_with("noter.wasm")
     });
 }
 

@@ -110,7 +110,10 @@ fn adm_controller_531_a_tick_ends_on_the_version_that_it_began_with() {
         first_run(cluster, &new).is_some()
     });
     let [before, after] = [&old, &new].map(|module| first_run(&cluster, module).unwrap());
-    assert_eq!([&before.outcome, &after.outcome], ["done"; 2]);
+    assert_eq!(
+        [before.outcome.as_str(), after.outcome.as_str()],
+        ["done"; 2]
+    );
     assert!(before.ended.0 <= after.started.0, "{before:?} {after:?}");
     assert_eq!(cluster.get(&key("noter", "old")).unwrap(), "_");
 }

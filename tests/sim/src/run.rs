@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_lease::LeaseName;
 use aedile_log::LogHealth;
 use aedile_log::simulation::Statement;
-use aedile_runtime::control::cluster_plugins;
+use aedile_runtime::control::Heartbeats;
 use aedile_runtime::{LeaseStatus, Role};
 
 use crate::cluster::{Cluster, Order};
@@ -395,7 +395,11 @@ impl Run {
         let leases: Vec<_> = leases.map(|row| LeaseStatus::new(row, now)).collect();
         // As the admin API computes it.
         let account = |own| {
-            let plugins = cluster_plugins(Some(own), &heartbeats, &leases, now).into_iter();
+            let heartbeats = Heartbeats {
+                own: Some(own),
+                ..Heartbeats::stored(&heartbeats, &leases, now)
+            };
+            let plugins = heartbeats.reports().into_iter();
             plugins.map(|plugin| plugin.status).collect()
         };
         let accounts: Vec<_> = statuses.iter().map(account).collect();

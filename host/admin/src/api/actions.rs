@@ -154,7 +154,7 @@ impl Done {
     /// Adds a warning if this node runs no job, or if no node will back up the change.
     pub(super) fn with_notice(mut self, app: &AppState, effect: Effect) -> Self {
         let own = own_heartbeat(&app.observer);
-        let plugins = app.plugins(&own.status);
+        let plugins = app.reports(&own.status);
         let state = &app.observer.log().view().state;
         let notice = change_notice(effect, state, own.refusal.as_ref(), Some(&plugins));
         self.notes

@@ -107,8 +107,8 @@ pub(super) async fn list(
     let Query(query) = query?;
     let limit = limit(query.limit)?;
     let search = query.search.unwrap_or_default().trim().to_lowercase();
-    let mut plugins = app.plugins(&app.observer.status());
-    let mut jobs = app.listed_jobs(&plugins);
+    let statuses = app.jobs(&app.observer.status());
+    let mut jobs = app.listed(&statuses);
     let counts = HealthCounts::of(&jobs);
     jobs.retain(|job| {
         job.plugin.contains(&search) && query.state.is_none_or(|state| state == job.state)
@@ -120,18 +120,19 @@ pub(super) async fn list(
     let total = jobs.len();
     let page = jobs.into_iter().skip(query.offset.unwrap_or(0)).take(limit);
     let jobs: Vec<_> = page.collect();
-    plugins.retain(|plugin| jobs.iter().any(|job| job.plugin == plugin.status.name));
     let state = &app.observer.log().view().state;
-    let activity = plugins
-        .into_iter()
-        .map(|plugin| Activity::of(plugin, state));
+    let activity = jobs
+        .iter()
+        .filter_map(|job| statuses.get(&job.plugin).report.clone())
+        .map(|report| Activity::of(report, state))
+        .collect();
     Ok(Json(Jobs {
         now: app.database_now(),
         database: freshness(&app),
         counts,
         total,
         jobs,
-        activity: activity.collect(),
+        activity,
     }))
 }
 

@@ -1,6 +1,6 @@
 //! Plugin revisions and status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_ops::overview::{Candidate, PluginVersions, Version};
@@ -91,18 +91,13 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
     let state = &app.observer.log().view().state;
     let own = own_heartbeat(&app.observer);
     let others: Vec<_> = app.cache().nodes.iter().map(Heartbeat::of).collect();
-    let running = app.plugins(&own.status);
-    let mut health = BTreeMap::from_iter(
-        app.jobs(&running)
-            .into_iter()
-            .map(|job| (job.plugin.clone(), job)),
-    );
+    let jobs = app.jobs(&own.status);
     let mut names = BTreeSet::from_iter(control::names(state));
-    names.extend(running.iter().map(|plugin| plugin.status.name.clone()));
-    names.extend(health.keys().cloned());
+    names.extend(jobs.names().cloned());
     names.retain(|name| wanted(name));
     let plugins = names.into_iter().map(|name| {
-        let cluster = running.iter().find(|plugin| plugin.status.name == name);
+        let job = jobs.get(&name);
+        let cluster = job.report.as_ref();
         let node = cluster.and_then(|plugin| match plugin.seen {
             None => Some(&own),
             Some(_) => others.iter().find(|other| other.status.node == plugin.node),
@@ -112,7 +107,7 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             live, candidate, ..
         } = PluginVersions::of(state, &name, builtin.as_ref(), cluster);
         Plugin {
-            health: health.remove(&name),
+            health: job.health.clone(),
             held: HeldRun::listed(state, &name),
             live,
             candidate,
@@ -193,7 +188,7 @@ pub(super) fn require_plugin(app: &AppState, name: &str) -> Result<(), Problem> 
 
 fn names(app: &AppState) -> Vec<String> {
     let mut names = control::names(&app.observer.log().view().state);
-    let running = app.plugins(&app.observer.status());
+    let running = app.reports(&app.observer.status());
     names.extend(running.into_iter().map(|plugin| plugin.status.name));
     names
 }

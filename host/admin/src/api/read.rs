@@ -144,8 +144,8 @@ pub(crate) fn overview(app: &AppState) -> Overview {
     let mode = Mode::of(state);
     let needs_confirmation = mode.restore_activation() == RestoreActivation::OperatorConfirmation;
     let unconfirmed = why_pending(state).filter(|_| needs_confirmation);
-    let plugins = app.plugins(&node);
-    let jobs = app.listed_jobs(&plugins);
+    let statuses = app.jobs(&node);
+    let jobs = app.listed(&statuses);
     let listing = Listing::of(state).with_jobs(&jobs);
     let unlisted = listing.unlisted_plugins().iter();
     Overview {
@@ -154,7 +154,7 @@ pub(crate) fn overview(app: &AppState) -> Overview {
         now: app.clock.unix().0,
         health: HealthCounts::of(&jobs),
         unlisted_plugins: unlisted.map(|&name| name.to_owned()).collect(),
-        plugins,
+        plugins: statuses.reports().cloned().collect(),
         leader,
         reclaimed: ReclaimedTotals::new(state),
         dialect: app.observer.dialect(),
@@ -303,7 +303,7 @@ pub(super) async fn nodes(
         status: serde_json::json!(own),
     });
     records.sort_by(|a, b| a.node.cmp(&b.node));
-    let jobs = app.listed_jobs(&app.plugins(&own));
+    let jobs = app.listed(&app.jobs(&own));
     let listing = Listing::of(&app.observer.log().view().state).with_jobs(&jobs);
     let unlisted = listing.unlisted_plugins();
     let nodes = node_reports(&records, &leases, cache.now)

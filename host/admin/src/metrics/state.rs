@@ -35,7 +35,7 @@ pub(super) fn render(app: &AppState, counted: String) -> String {
     plugins(&status.plugins, &mut page);
     page.one("aedile_plugins_refused", status.problems.len() as f64);
     jobs(
-        &app.listed_jobs(&app.plugins(&status)),
+        &app.listed(&app.jobs(&status)),
         app.database_now(),
         &mut page,
     );

@@ -35,8 +35,8 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
     let clock = commands::clock();
     let overview = commands::read_overview(config).await?;
-    let (records, in_cluster, now) = (&overview.nodes, &overview.plugins, overview.now);
-    let jobs = listed_jobs(&overview.view.state, overview.jobs.clone());
+    let (records, now) = (&overview.nodes, overview.now);
+    let jobs = listed_jobs(&overview.view.state, &overview.jobs);
     let cluster = commands::control::cluster(config, None)?;
     let listing = overview.listing();
     let (deployed, deployed_json) = commands::control::deployed(&overview, &cluster, &listing);
@@ -64,7 +64,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         output::json(&json!({
             "now": now,
             "deployed": deployed_json,
-            "cluster": in_cluster,
+            "cluster": Vec::from_iter(overview.jobs.reports()),
             "jobs": jobs,
             "refusal": overview.refusal,
             "nodes": on_nodes,
@@ -143,7 +143,7 @@ fn print_jobs(overview: &Overview, jobs: &[JobHealth]) {
     let columns = ["plugin", "health", "last success", "schedule", "next run"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
     for job in jobs {
-        let (plugin, now) = (overview.plugin(&job.plugin), overview.now);
+        let (plugin, now) = (overview.jobs.get(&job.plugin).report.as_ref(), overview.now);
         let schedule = match plugin.map(|plugin| overview.run_limits(plugin)) {
             Some(limits) if !limits.is_empty() => format!("{}, {limits}", job.schedule),
             _ => job.schedule.clone(),
@@ -190,7 +190,7 @@ fn print_nodes(on_nodes: &[NodePlugin], now: i64) {
             word(&plugin.state),
             format::grouped(plugin.ticks),
             format::grouped(plugin.failed),
-            plugin.origin.clone(),
+            plugin.origin.to_string(),
         ]);
     }
     print_indented(&table);

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
 use aedile_ops::{Subject, describe_counts};
+use aedile_runtime::Origin;
 use aedile_runtime::{HealthState, PluginState, PluginStatus, Role, Status, Wanted, WantedState};
 use aedile_storage::Store;
 
@@ -513,7 +514,7 @@ fn warnings(status: &Status) -> Vec<String> {
     }
     for problem in &status.problems {
         let what = match &problem.plugin {
-            Some(plugin) if problem.origin.starts_with("revision ") => {
+            Some(plugin) if matches!(problem.origin, Origin::Revision(_)) => {
                 format!("plugin {plugin}, {}", problem.origin)
             }
             _ => format!("plugin file {}", problem.origin),

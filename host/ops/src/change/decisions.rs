@@ -172,25 +172,28 @@ impl History {
     /// changed or, if it changed neither, every other setting. A fix differs in at least one of them.
     pub(crate) fn undone_rollback(&self, live: &Record, next: &Record) -> Option<&Revision> {
         let pending = changed_keys(live, next);
-        let is_undone = |after: &Record, before: Option<&Record>| {
-            let Some(before) = before else {
-                // What it gave up has been pruned.
-                return !pending.is_empty();
-            };
-            let mut undone = changed_keys(before, after);
-            if undone.iter().any(|key| is_behaviour(key)) {
-                undone.retain(|key| is_behaviour(key));
-            }
-            let differing = changed_keys(before, next);
-            undone.iter().any(|key| pending.contains(key))
-                && !undone.iter().any(|key| differing.contains(key))
-        };
         let mut steps = self.steps_since_deploy();
         let found = steps.find(|(revision, before)| {
-            revision.record.action == Action::Rollback && is_undone(&revision.record, *before)
+            revision.record.action == Action::Rollback
+                && is_undone(*before, &revision.record, next, &pending)
         });
         found.map(|(revision, _)| revision)
     }
+}
+
+/// Whether `next`, which changes the `pending` keys, undoes the rollback from `before` to `after`.
+fn is_undone(before: Option<&Record>, after: &Record, next: &Record, pending: &[String]) -> bool {
+    let Some(before) = before else {
+        // What it gave up has been pruned.
+        return !pending.is_empty();
+    };
+    let mut undone = changed_keys(before, after);
+    if undone.iter().any(|key| is_behaviour(key)) {
+        undone.retain(|key| is_behaviour(key));
+    }
+    let differing = changed_keys(before, next);
+    undone.iter().any(|key| pending.contains(key))
+        && !undone.iter().any(|key| differing.contains(key))
 }
 
 fn is_behaviour(key: &str) -> bool {

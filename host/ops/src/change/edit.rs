@@ -212,22 +212,15 @@ impl<'a> Editor<'a> {
         action: Action,
         modify: impl Fn(&mut Record) -> Result<(), Error>,
     ) -> Result<Report, Error> {
-        let modified = |number: u64, before: &Record| {
-            let mut next = self.attribute(before.clone(), action);
-            modify(&mut next)?;
-            if self.defaults.is_none() && next.spec.config == before.spec.config {
-                self.refuse_stale_copy(number)?;
-            }
-            Ok::<_, Error>(next)
-        };
-        let mut report = self.draft_latest(modified)?;
+        let mut report =
+            self.draft_latest(|number, latest| self.modified(number, latest, action, &modify))?;
         let versions = self.versions();
         // A grant can make the candidate live.
         if let (Some(live), Some(_)) = (versions.live, versions.candidate)
             && self.versions_after(&report).candidate.is_some()
         {
             let before = live.record;
-            let next = modified(live.number, &before)?;
+            let next = self.modified(live.number, &before, action, &modify)?;
             let is_skipped = match action {
                 Action::Revoke => mutant(Mutant::RevokesOnlyCandidate),
                 _ => mutant(Mutant::SetsOnlyCandidate),
@@ -238,6 +231,22 @@ impl<'a> Editor<'a> {
             }
         }
         Ok(report)
+    }
+
+    /// The record that follows from changing revision `number`.
+    fn modified(
+        &self,
+        number: u64,
+        before: &Record,
+        action: Action,
+        modify: impl Fn(&mut Record) -> Result<(), Error>,
+    ) -> Result<Record, Error> {
+        let mut next = self.attribute(before.clone(), action);
+        modify(&mut next)?;
+        if self.defaults.is_none() && next.spec.config == before.spec.config {
+            self.refuse_stale_copy(number)?;
+        }
+        Ok(next)
     }
 
     /// Drafts a revision from the number and the settings of an existing plugin's latest one.

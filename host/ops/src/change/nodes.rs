@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
+use aedile_runtime::Origin;
 use aedile_runtime::control::{ListedService, NodeConfig};
 use aedile_runtime::{Heartbeat, PluginState, PluginStatus};
 
@@ -39,14 +40,14 @@ impl LiveNode {
     }
 
     /// The file in its plugin directory that has this name, even if that does not load.
-    fn file_of(&self, name: &str) -> Option<&String> {
+    fn file_of(&self, name: &str) -> Option<&str> {
         let problems = self.heartbeat.status.problems.iter();
         let failed = problems.filter(|problem| problem.plugin.as_deref() == Some(name));
         let loaded = self.plugin(name).map(|plugin| &plugin.origin);
         let mut origins = loaded
             .into_iter()
             .chain(failed.map(|problem| &problem.origin));
-        origins.find(|origin| origin.ends_with(".wasm"))
+        origins.find_map(Origin::module_file)
     }
 }
 

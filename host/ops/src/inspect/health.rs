@@ -2,7 +2,7 @@
 
 use aedile_log::health_rows;
 use aedile_log::{LogError, NodeRecord, Reader};
-use aedile_runtime::control::{KnownFacts, cluster_plugins};
+use aedile_runtime::control::{Heartbeats, Jobs, KnownFacts};
 use aedile_runtime::{HealthState, JobHealth, LeaseStatus};
 use aedile_state::State;
 use serde::Serialize;
@@ -71,7 +71,8 @@ pub fn describe_counts(jobs: &[JobHealth]) -> String {
 
 /// Puts the failing jobs first and the late ones next, and leaves out the built-in plugins that a
 /// standalone cluster has no use for.
-pub fn listed_jobs(state: &State, mut jobs: Vec<JobHealth>) -> Vec<JobHealth> {
+pub fn listed_jobs(state: &State, jobs: &Jobs) -> Vec<JobHealth> {
+    let mut jobs = jobs.health();
     let listing = Listing::of(state).with_jobs(&jobs);
     jobs.retain(|job| listing.shows(Subject::Plugin(&job.plugin)));
     jobs.sort_by_key(|job| {
@@ -104,9 +105,7 @@ pub(crate) async fn read(
     leases: &[LeaseStatus],
     now: i64,
 ) -> Result<Vec<JobHealth>, LogError> {
-    let plugins = cluster_plugins(None, nodes, leases, now);
-    let jobs = stored_facts(reader)
-        .await?
-        .assess(state, nodes, &plugins, now);
-    Ok(listed_jobs(state, jobs))
+    let facts = stored_facts(reader).await?;
+    let jobs = Jobs::join(state, &facts, Heartbeats::stored(nodes, leases, now), now);
+    Ok(listed_jobs(state, &jobs))
 }

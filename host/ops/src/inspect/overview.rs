@@ -4,10 +4,10 @@ use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::admission::Refusal;
 use aedile_runtime::control::Revision;
 use aedile_runtime::control::{
-    self, ClusterPlugin, Record, SHARED_LEASE, Versions, cluster_plugins, configured_run_limits,
+    self, ClusterPlugin, Heartbeats, Jobs, Record, SHARED_LEASE, Versions, configured_run_limits,
     why_unproven,
 };
-use aedile_runtime::{Heartbeat, JobHealth, LeaseStatus, Role, RunLimits, Status, WantedState};
+use aedile_runtime::{Heartbeat, LeaseStatus, Role, RunLimits, Status, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 
@@ -26,10 +26,8 @@ pub struct Overview {
     pub view: View,
     /// The heartbeats.
     pub nodes: Vec<NodeRecord>,
-    /// Each plugin's status on the holder of its lease.
-    pub plugins: Vec<ClusterPlugin>,
-    /// Each job's health, by name.
-    pub jobs: Vec<JobHealth>,
+    /// Each job's status.
+    pub jobs: Jobs,
     /// Why a standalone database runs no job.
     pub refusal: Option<Refusal>,
 }
@@ -44,30 +42,17 @@ impl Overview {
         let facts = stored_facts(reader).await?;
         // Read last, so that it has every revision that a heartbeat mentions.
         let view = reader.view().await?;
-        let plugins = cluster_plugins(None, &nodes, &leases, now);
-        let jobs = facts.assess(&view.state, &nodes, &plugins, now);
+        let heartbeats = Heartbeats::stored(&nodes, &leases, now);
+        let jobs = Jobs::join(&view.state, &facts, heartbeats, now);
         let refusal =
             known_refusal(reader, &view.state, (&nodes, &leases, now), Some(cluster)).await;
         Ok(Self {
             now,
             view,
             nodes,
-            plugins,
             jobs,
             refusal,
         })
-    }
-
-    /// A plugin's status, if a running node has it.
-    pub fn plugin(&self, name: &str) -> Option<&ClusterPlugin> {
-        self.plugins
-            .iter()
-            .find(|plugin| plugin.status.name == name)
-    }
-
-    /// A job's health, unless it has been removed.
-    pub fn health(&self, name: &str) -> Option<&JobHealth> {
-        self.jobs.iter().find(|job| job.plugin == name)
     }
 
     /// The run limits of a running plugin. Nodes do not report those of a plugin file.
@@ -92,12 +77,13 @@ impl Overview {
     pub fn listing(&self) -> Listing {
         Listing::of(&self.view.state)
             .with_nodes(&self.nodes)
-            .with_jobs(&self.jobs)
+            .with_jobs(&self.jobs.health())
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
     pub fn versions(&self, name: &str, builtin: Option<&Record>) -> PluginVersions {
-        PluginVersions::of(&self.view.state, name, builtin, self.plugin(name))
+        let report = self.jobs.get(name).report.as_ref();
+        PluginVersions::of(&self.view.state, name, builtin, report)
     }
 }
 
@@ -293,7 +279,7 @@ impl Candidate {
                 ..
             }) => {
                 (progress.done, progress.differing, progress.last) = (done, differing, last);
-                reported.and_then(|plugin| plugin.canary_error.clone())
+                reported.and_then(|plugin| plugin.status.canary_error.clone())
             }
             Some(WantedState::NeedsApproval { command, .. }) => {
                 Some(format!("it needs approval: {command}"))

@@ -39,8 +39,11 @@ async fn grants(editor: &Editor<'_>) -> Result<Option<Vec<String>>, Error> {
     if current.previous == 0 || current.removed.is_some() {
         let mut reported: Option<Vec<String>> = None;
         for node in local::live_nodes(editor.log).await? {
-            if let Some(permissions) = Heartbeat::of(&node).permissions.remove(editor.name) {
-                reported.get_or_insert_default().extend(permissions.grants);
+            if let Some(job) = Heartbeat::of(&node).plugin(editor.name)
+                && let Some(permissions) = &job.permissions
+            {
+                let grants = reported.get_or_insert_default();
+                grants.extend_from_slice(&permissions.grants);
             }
         }
         if reported.is_some() {

@@ -22,7 +22,6 @@
 pub(crate) mod approval;
 pub(crate) mod archiving;
 mod change;
-pub(crate) mod cluster_plugins;
 pub(crate) mod confirm;
 pub(crate) mod confirmed_write;
 pub(crate) mod cron_history;
@@ -33,6 +32,7 @@ pub(crate) mod group;
 pub(crate) mod held;
 pub(crate) mod instance;
 pub(crate) mod job_health;
+pub(crate) mod job_status;
 pub(crate) mod key_subject;
 pub(crate) mod lease_history;
 pub(crate) mod listings;
@@ -55,6 +55,7 @@ pub(crate) mod resumable;
 pub(crate) mod rollback;
 pub(crate) mod run_mark;
 pub(crate) mod run_now;
+mod running_settings;
 pub(crate) mod settings;
 pub(crate) mod stand_in;
 pub(crate) mod standalone;
@@ -79,7 +80,6 @@ pub use change::{
     ChangeError, Current, Rollback, builtin_record, check_who, check_why, current,
     prepare_rollback, unreadable,
 };
-pub use cluster_plugins::{ClusterPlugin, RunningSettings, cluster_plugins};
 pub use confirm::write_keys;
 pub use cron_history::{inherit_cron_times, last_in_force};
 pub use decisions::carried_decisions;
@@ -89,6 +89,7 @@ pub use held::{approved_key, awaits_approval, held_key, put_approval};
 pub use instance::{instance_name, instance_of, is_plugin_name, module_of};
 pub use job_health::due::{inherit_last_run, last_begun_time, last_run_time, unrecorded_run_time};
 pub use job_health::roster::KnownFacts;
+pub use job_status::{ClusterPlugin, Heartbeats, JobStatus, Jobs};
 pub use lease_history::last_pass_warnings;
 pub use listings::ListedService;
 pub use local::uses_local_settings;
@@ -119,6 +120,7 @@ pub use rollback::{may_roll_back, withheld_rollback};
 pub(crate) use run_now::check_input;
 pub use run_now::submit_run;
 pub use run_now::{RunRequest, ask_for_run, ask_for_tick, run_now, run_requests};
+pub use running_settings::RunningSettings;
 pub use settings::{
     RecordError, check_lease, check_named_lease_allowed, check_prefix, grant_command,
     missing_grants,

@@ -4,7 +4,7 @@ use aedile_engine::Grant;
 use aedile_state::{State, keys_descending};
 
 use super::approval::is_approved;
-use super::stored::Annex;
+use super::stored::{self, Annex};
 use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, upgrade};
 use crate::model::not_exercised::NotExercised;
 
@@ -125,9 +125,34 @@ pub fn latest_number(state: &State, name: &str) -> u64 {
 
 /// One revision of a plugin, if it exists.
 pub fn revision(state: &State, name: &str, number: u64) -> Option<Result<Revision, Damaged>> {
+    let found = annexed(state, name, number)?;
+    Some(found.map(|(revision, _)| revision))
+}
+
+/// [`revision`] with what is stored beside its record.
+pub(super) fn annexed(
+    state: &State,
+    name: &str,
+    number: u64,
+) -> Option<Result<(Revision, Annex), Damaged>> {
     let key = revision_key(name, number);
     let value = state.kv_get(&key)?;
-    (number >= first_number(state, name)).then(|| read(state, name, &key, value))
+    if number < first_number(state, name) {
+        return None;
+    }
+    Some(read_annexed(state, name, &key, value))
+}
+
+/// The annexes of the revisions that have the module of `record`, newest first.
+pub(super) fn annexes_of_module(
+    state: &State,
+    name: &str,
+    record: &Record,
+) -> impl Iterator<Item = Annex> {
+    numbers(state, name)
+        .filter_map(|number| annexed(state, name, number)?.ok())
+        .filter(|(found, _)| found.record.module.digest() == record.module.digest())
+        .map(|(_, annex)| annex)
 }
 
 /// Whether an operator has removed the plugin after revision `number`.
@@ -171,8 +196,8 @@ pub fn before(state: &State, name: &str, number: u64) -> Option<Revision> {
                 .same_setting(&current.record.promoted())
         });
     let nearest = targets.clone().next();
-    let approved =
-        targets.find(|revision| is_approved(state, name, revision.number, &revision.record));
+    let approved = targets
+        .find(|revision| is_approved(&revision.record, &Annex::of(state, name, revision.number)));
     approved.or(nearest).cloned()
 }
 
@@ -182,6 +207,15 @@ pub(super) fn read(
     key: &str,
     value: &[u8],
 ) -> Result<Revision, Damaged> {
+    read_annexed(state, name, key, value).map(|(revision, _)| revision)
+}
+
+fn read_annexed(
+    state: &State,
+    name: &str,
+    key: &str,
+    value: &[u8],
+) -> Result<(Revision, Annex), Damaged> {
     let number = number(name, key);
     let damaged = |damage| Damaged {
         key: key.to_owned(),
@@ -191,16 +225,15 @@ pub(super) fn read(
     let Some(number) = number else {
         return Err(damaged(Damage::Key));
     };
-    let record = Record::decode(value).map_err(damaged)?;
+    let (record, annex) = stored::decode(value).map_err(damaged)?;
     let mut revision = Revision { number, record };
-    let annex = Annex::parse(value);
     revision.record.spec.run_limits = annex
         .run_limits
         .unwrap_or_else(|| upgrade::run_limits::inherited(state, name, &revision));
     if annex.settings.is_none() {
         upgrade::grant_scrub_reads(name, &mut revision.record);
     }
-    Ok(revision)
+    Ok((revision, annex))
 }
 
 /// The revision number in a key; `None` unless the key is in canonical form.

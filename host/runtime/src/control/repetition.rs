@@ -4,11 +4,10 @@
 
 use aedile_state::State;
 
-use super::read::numbers;
+use super::read::annexes_of_module;
 use super::stand_in::has_effects;
-use super::stored::Annex;
 use super::versions::Versions;
-use super::{Record, revision, upgrade};
+use super::{Record, upgrade};
 
 /// What a job's manifest, grants and settings say about repeating its work.
 #[derive(Clone, Copy, Debug)]
@@ -55,10 +54,6 @@ pub(crate) fn is_idempotent(state: &State, name: &str) -> bool {
 
 /// Whether the latest revision with the module of `record` says that its manifest has `idempotent`.
 pub(super) fn is_stored(state: &State, name: &str, record: &Record) -> bool {
-    let has_module = |number: &u64| {
-        let found = revision(state, name, *number).and_then(Result::ok);
-        found.is_some_and(|found| found.record.module.digest() == record.module.digest())
-    };
-    let number = numbers(state, name).find(has_module);
-    number.is_some_and(|number| Annex::of(state, name, number).idempotent_module)
+    let latest = annexes_of_module(state, name, record).next();
+    latest.is_some_and(|annex| annex.idempotent_module)
 }

@@ -14,6 +14,9 @@ use crate::model::run_limits::RunLimits;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Annex {
+    /// The format version, so that checking it needs no further pass over the text.
+    #[serde(skip_serializing)]
+    pub(super) v: Option<u64>,
     pub(super) settings: Option<Source>,
     /// The grants that the module requests.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,7 +41,7 @@ impl Annex {
     }
 
     /// A field that a later release writes differently does not hide the others.
-    pub(super) fn parse(value: &[u8]) -> Self {
+    fn parse(value: &[u8]) -> Self {
         serde_json::from_slice(value)
             .unwrap_or_else(|_| readable_fields(&serde_json::from_slice(value).unwrap_or_default()))
     }
@@ -75,19 +78,36 @@ impl Record {
         Ok(bytes)
     }
 
-    /// Parses a stored record without its annex, checking the format version first.
+    /// Parses a stored record, and discards its annex.
     pub(super) fn decode(value: &[u8]) -> Result<Self, Damage> {
-        #[derive(Deserialize)]
-        struct Versioned {
-            v: u64,
-        }
-        let unreadable = |error: serde_json::Error| Damage::Unreadable(error.to_string());
-        let Versioned { v } = serde_json::from_slice(value).map_err(unreadable)?;
-        if v != VERSION {
-            return Err(Damage::Version(v));
-        }
-        serde_json::from_slice(value).map_err(unreadable)
+        decode(value).map(|(record, _)| record)
     }
+}
+
+/// Parses a stored revision, checking the format version first.
+pub(super) fn decode(value: &[u8]) -> Result<(Record, Annex), Damage> {
+    let annex = Annex::parse(value);
+    if annex.v != Some(VERSION) {
+        return Err(version_damage(value));
+    }
+    let record = serde_json::from_slice(value).map_err(unreadable)?;
+    Ok((record, annex))
+}
+
+/// Why a value does not have this format version.
+fn version_damage(value: &[u8]) -> Damage {
+    #[derive(Deserialize)]
+    struct Versioned {
+        v: u64,
+    }
+    match serde_json::from_slice(value) {
+        Ok(Versioned { v }) => Damage::Version(v),
+        Err(error) => unreadable(error),
+    }
+}
+
+fn unreadable(error: serde_json::Error) -> Damage {
+    Damage::Unreadable(error.to_string())
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use aedile_clock::{Mutant, mutant};
 use aedile_state::State;
 
 use super::approval::is_approved;
+use super::read::annexed;
 use super::versions::{Listed, Versions};
 use super::{Revision, revision, uses_local_settings};
 
@@ -35,8 +36,8 @@ pub(crate) fn equivalent_revisions(
 fn live_before(state: &State, name: &str, number: u64) -> Option<Revision> {
     let mut earlier = Vec::new();
     for number in (1..number).rev() {
-        let record = revision(state, name, number)?.ok()?.record;
-        let is_approved = is_approved(state, name, number, &record);
+        let (Revision { record, .. }, annex) = annexed(state, name, number)?.ok()?;
+        let is_approved = is_approved(&record, &annex);
         let could_be_live = is_approved && record.canary == 0;
         earlier.push((number, record, is_approved));
         if could_be_live {

@@ -12,8 +12,8 @@ use aedile_engine::Grant;
 use aedile_state::State;
 
 use super::approval::is_approved;
-use super::read::numbers;
-use super::{Action, Damaged, Record, Revision, latest_number, revision, uses_local_settings};
+use super::read::{annexed, numbers};
+use super::{Action, Damaged, Record, Revision, latest_number, uses_local_settings};
 
 /// A revision, as far as [`Versions::resolve`] needs it.
 #[derive(Clone, Copy, Debug)]
@@ -60,13 +60,16 @@ pub(crate) fn recent(state: &State, name: &str, runnable: usize) -> Vec<Recent> 
     let mut recent = Vec::new();
     let mut missing = runnable;
     for number in numbers(state, name) {
-        let Some(found) = revision(state, name, number) else {
+        let Some(found) = annexed(state, name, number) else {
             break;
         };
-        let record = found.map(|revision| revision.record);
-        let is_approved = record
-            .as_ref()
-            .is_ok_and(|record| is_approved(state, name, number, record));
+        let (record, is_approved) = match found {
+            Ok((Revision { record, .. }, annex)) => {
+                let is_approved = is_approved(&record, &annex);
+                (Ok(record), is_approved)
+            }
+            Err(damaged) => (Err(damaged), false),
+        };
         if is_approved && record.as_ref().is_ok_and(|record| record.canary == 0) {
             missing -= 1;
         }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster_plugins::ClusterPlugin;
+use super::job_status::ClusterPlugin;
 use super::{RequestedRun, RunState, SHARED_LEASE};
 use crate::model::report::Problem;
 use crate::model::status::{LeaseStatus, PluginState, PluginStatus, WantedState};
@@ -65,10 +65,9 @@ fn reason(kind: WaitKind, text: impl Into<String>) -> WaitReason {
 }
 
 /// What a plugin's next run waits for, other than its scheduled time. `leads` says whether the node
-/// that reported `status`, `wait` and `problems` holds the plugin's lease.
+/// that reported `status` and `problems` holds the plugin's lease.
 pub(super) fn of_plugin(
     status: &PluginStatus,
-    wait: Option<&Wait>,
     problems: &[Problem],
     leads: bool,
     leases: &[LeaseStatus],
@@ -79,7 +78,7 @@ pub(super) fn of_plugin(
     if let Some(obstacle) = obstacle(status, leads, leases) {
         return Some(obstacle);
     }
-    if let Some(Wait { cause, text }) = wait {
+    if let Some(Wait { cause, text }) = &status.wait {
         let kind = match cause {
             WaitCause::Connection => WaitKind::Connection,
             WaitCause::Key => WaitKind::Key,

@@ -9,11 +9,11 @@ use aedile_state::State;
 
 use super::PluginHost;
 use crate::backend::{Backend, BackendError};
-use crate::control::cluster_plugins::cluster_plugins;
 use crate::control::job_health::freezes::{Freeze, ended_freezes, explain_lateness};
 use crate::control::job_health::{HealthState, JobHealth};
 use crate::control::lease_history::terms;
 use crate::control::rollback::last_automatic_rollback;
+use crate::control::{Heartbeats, Jobs};
 use crate::model::error::chain;
 use crate::model::lock;
 use crate::model::status::{LeaseStatus, lease_statuses};
@@ -61,10 +61,8 @@ async fn read(cache: &HealthCache) -> Result<Arc<[JobHealth]>, BackendError> {
         ));
     }
     let now = cache.now();
-    let plugins = cluster_plugins(None, &nodes, &leases, now);
-    let mut jobs = cache
-        .known()
-        .assess(&log.view().state, &nodes, &plugins, now);
+    let heartbeats = Heartbeats::stored(&nodes, &leases, now);
+    let mut jobs = Jobs::join(&log.view().state, &cache.known(), heartbeats, now).health();
     let freezes = recent_freezes(cache, &leases).await;
     for job in &mut jobs {
         if let (HealthState::Late, Some(since), Some(reason)) =

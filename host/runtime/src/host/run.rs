@@ -18,8 +18,9 @@ use crate::model::totals::Totals;
 use crate::model::trigger::RunTrigger;
 
 /// Whether a tick has read its run's id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum IdUse {
+    #[default]
     Unread,
     /// It asked in vain, but the id may have been stored.
     Attempted,

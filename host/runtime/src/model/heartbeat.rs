@@ -13,7 +13,7 @@ use crate::model::status::{PluginStatus, Role, Status};
 use crate::model::wait::Wait;
 use crate::model::{elapsed, readable_fields};
 
-/// What a node reports about itself.
+/// What a node reports about itself. [`Heartbeat::to_row`] gives the stored form.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// Its roles, plugins and backlog.
@@ -25,24 +25,12 @@ pub struct Heartbeat {
     /// What its plugins are doing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) activity: BTreeMap<String, Activity>,
-    /// The permissions of the plugins that have no revision.
-    #[serde(default)]
-    pub permissions: BTreeMap<String, Permissions>,
     /// What it knows about the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveHealth>,
     /// Why it cannot keep the log within its limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub truncation_problem: Option<String>,
-    /// Why canaries fail or wait, by plugin.
-    #[serde(default)]
-    pub(crate) canary_errors: BTreeMap<String, String>,
-    /// The start of each job's last tick, if its input keeps that out of the job's health.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) input_ticks: BTreeMap<String, i64>,
-    /// What due runs wait for, by plugin.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) waits: BTreeMap<String, Wait>,
     /// Whether it holds back jobs with effects, because its database may be a copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_have_copy: bool,
@@ -61,6 +49,46 @@ pub struct Heartbeat {
     /// Its last write of the store's presence file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) presence: Option<PresenceReport>,
+}
+
+/// The fields of the jobs' reports that the manual does not show. A row has them beside the status, by job.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct ByJob {
+    permissions: BTreeMap<String, Permissions>,
+    canary_errors: BTreeMap<String, String>,
+    /// The start of each last tick that is outside the job's health.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    input_ticks: BTreeMap<String, i64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    waits: BTreeMap<String, Wait>,
+}
+
+impl ByJob {
+    fn add(&mut self, job: &PluginStatus) {
+        let name = &job.name;
+        if let Some(permissions) = &job.permissions {
+            self.permissions.insert(name.clone(), permissions.clone());
+        }
+        if let Some(error) = &job.canary_error {
+            self.canary_errors.insert(name.clone(), error.clone());
+        }
+        if let Some(last) = job.last.as_ref().filter(|last| last.is_outside_health) {
+            self.input_ticks.insert(name.clone(), last.started);
+        }
+        if let Some(wait) = &job.wait {
+            self.waits.insert(name.clone(), wait.clone());
+        }
+    }
+
+    fn move_to(&mut self, job: &mut PluginStatus) {
+        job.permissions = self.permissions.remove(&job.name);
+        job.canary_error = self.canary_errors.remove(&job.name);
+        job.wait = self.waits.remove(&job.name);
+        if let Some(last) = &mut job.last {
+            last.is_outside_health = self.input_ticks.get(&job.name) == Some(&last.started);
+        }
+    }
 }
 
 /// Identifies one write of a standalone store's presence file.
@@ -113,30 +141,46 @@ pub struct Permissions {
 }
 
 impl Heartbeat {
-    /// Whether this plugin has paused its run.
-    pub fn is_paused(&self, plugin: &str) -> bool {
-        self.waits.get(plugin).is_some_and(Wait::is_pause)
+    /// The document for the node's row.
+    ///
+    /// # Errors
+    /// A field cannot be represented in JSON.
+    pub fn to_row(&self) -> serde_json::Result<Value> {
+        #[derive(Serialize)]
+        struct Row<'a> {
+            #[serde(flatten)]
+            heartbeat: &'a Heartbeat,
+            #[serde(flatten)]
+            by_job: ByJob,
+        }
+        let mut by_job = ByJob::default();
+        for job in &self.status.plugins {
+            by_job.add(job);
+        }
+        serde_json::to_value(Row {
+            heartbeat: self,
+            by_job,
+        })
     }
 
     /// Reads a row. A field that another version omits or writes differently has its default, and
     /// does not hide the other fields of the node or of a plugin.
     pub fn of(node: &NodeRecord) -> Self {
-        #[derive(Default, Deserialize)]
-        struct Listed {
-            plugins: Vec<Value>,
+        let row = &node.status;
+        let mut heartbeat = Self::deserialize(row).unwrap_or_else(|_| Self::readable_part(node));
+        let mut by_job = ByJob::deserialize(row).unwrap_or_else(|_| readable_fields(row));
+        for job in &mut heartbeat.status.plugins {
+            by_job.move_to(job);
         }
-        Self::deserialize(&node.status).unwrap_or_else(|_| {
-            let mut heartbeat: Self = readable_fields(&node.status);
-            let listed = Listed::deserialize(&node.status).unwrap_or_default();
-            heartbeat.status.plugins = listed.plugins.iter().map(readable_fields).collect();
-            heartbeat.status.node.clone_from(&node.node);
-            heartbeat
-        })
+        heartbeat
     }
 
-    /// The error of a plugin's canary, as opposed to that of its live version.
-    pub fn canary_error(&self, plugin: &str) -> Option<&str> {
-        self.canary_errors.get(plugin).map(String::as_str)
+    fn readable_part(node: &NodeRecord) -> Self {
+        let mut heartbeat: Self = readable_fields(&node.status);
+        let jobs = node.status["plugins"].as_array().into_iter().flatten();
+        heartbeat.status.plugins = jobs.map(readable_fields).collect();
+        heartbeat.status.node.clone_from(&node.node);
+        heartbeat
     }
 
     /// The status of a plugin, if the node knows it.
@@ -161,21 +205,49 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::model::status::LastTick;
 
-    #[test]
-    fn an_unreadable_field_does_not_hide_the_others() {
-        let heartbeat = Heartbeat::of(&NodeRecord {
+    fn read(status: Value) -> Heartbeat {
+        Heartbeat::of(&NodeRecord {
             node: "a".to_owned(),
             started: UnixMillis(0),
             seen: UnixMillis(0),
             version: "9.0.0".to_owned(),
             applied_index: 0,
-            status: json!({
-                "role": "holder",
-                "backlog": "another format",
-                "plugins": [{"name": "job", "revision": 4, "wanted": {"state": "later-word"}}],
+            status,
+        })
+    }
+
+    #[test]
+    fn a_row_has_the_undocumented_fields_of_a_job_beside_the_status() {
+        let mut heartbeat = Heartbeat::default();
+        heartbeat.status.plugins = vec![PluginStatus {
+            name: "job".to_owned(),
+            last: Some(LastTick {
+                started: 5,
+                is_outside_health: true,
+                ..LastTick::default()
             }),
-        });
+            wait: Some(Wait::address()),
+            canary_error: Some("it differs".to_owned()),
+            permissions: Some(Permissions::default()),
+            ..PluginStatus::default()
+        }];
+        let row = heartbeat.to_row().expect("JSON");
+        assert_eq!(row["permissions"], json!({"job": {"grants": []}}));
+        assert_eq!(row["canary_errors"], json!({"job": "it differs"}));
+        assert_eq!(row["input_ticks"], json!({"job": 5}));
+        assert_eq!(row["waits"], json!({"job": Wait::address()}));
+        assert_eq!(read(row), heartbeat);
+    }
+
+    #[test]
+    fn an_unreadable_field_does_not_hide_the_others() {
+        let heartbeat = read(json!({
+            "role": "holder",
+            "backlog": "another format",
+            "plugins": [{"name": "job", "revision": 4, "wanted": {"state": "later-word"}}],
+        }));
         assert_eq!(heartbeat.status.role, Role::Holder);
         let plugin = heartbeat.plugin("job").expect("the plugin");
         assert_eq!(plugin.revision, Some(4));

@@ -62,25 +62,21 @@ impl LimitChanges {
     /// The limits in `set` that differ from the defaults.
     pub fn of(set: &Limits) -> Self {
         let default = Limits::default();
-        let size = |set: usize, default: usize| (set != default).then_some(set as u64);
-        let count = |set: u64, default: u64| (set != default).then_some(set);
-        let time = |set: Duration, default: Duration| (set != default).then(|| millis(set));
         Self {
-            memory: size(set.memory, default.memory),
-            cpu_ms: time(set.cpu, default.cpu),
-            wall_ms: time(set.wall, default.wall),
-            host_call_bytes: size(set.host_call_bytes, default.host_call_bytes),
-            log_bytes: size(set.log_bytes, default.log_bytes),
-            commands: count(set.commands, default.commands),
-            storage_operations: count(set.storage_operations, default.storage_operations),
-            kv_bytes: count(set.kv_bytes, default.kv_bytes),
+            memory: changed(set.memory as u64, default.memory as u64),
+            cpu_ms: changed(millis(set.cpu), millis(default.cpu)),
+            wall_ms: changed(millis(set.wall), millis(default.wall)),
+            host_call_bytes: changed(set.host_call_bytes as u64, default.host_call_bytes as u64),
+            log_bytes: changed(set.log_bytes as u64, default.log_bytes as u64),
+            commands: changed(set.commands, default.commands),
+            storage_operations: changed(set.storage_operations, default.storage_operations),
+            kv_bytes: changed(set.kv_bytes, default.kv_bytes),
         }
     }
 
     /// The default limits with these changes.
     pub fn applied(&self) -> Limits {
         let default = Limits::default();
-        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         Limits {
             memory: self.memory.map_or(default.memory, size),
             cpu: self.cpu_ms.map_or(default.cpu, Duration::from_millis),
@@ -103,4 +99,12 @@ impl LimitChanges {
     pub fn check(&self) -> Result<(), LimitsError> {
         self.applied().validate()
     }
+}
+
+fn changed(set: u64, default: u64) -> Option<u64> {
+    if set == default { None } else { Some(set) }
+}
+
+fn size(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }

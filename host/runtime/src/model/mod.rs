@@ -11,6 +11,7 @@ pub(crate) mod limit_changes;
 pub(crate) mod lineage;
 pub(crate) mod not_exercised;
 pub(crate) mod options;
+pub(crate) mod origin;
 pub(crate) mod orphan;
 pub(crate) mod outcome;
 pub(crate) mod plan;

@@ -2,8 +2,11 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// How a tick or a run ended. The history, heartbeats and metrics have it as text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum RunOutcome {
     /// The tick succeeded, and no work remains.
     Done,
@@ -36,6 +39,8 @@ pub enum RunOutcome {
     /// A canary was promoted.
     Promoted,
     /// A later release has written another word. It counts as a failure.
+    #[default]
+    #[serde(other)]
     Unknown,
 }
 
@@ -198,6 +203,7 @@ mod tests {
     fn stored_outcomes_keep_their_meaning() {
         for outcome in RunOutcome::known() {
             assert_eq!(RunOutcome::parse(outcome.as_str()), outcome);
+            assert_eq!(serde_json::json!(outcome), outcome.as_str());
         }
         let normal = RunOutcome::known().filter(|outcome| !outcome.is_failure());
         assert_eq!(

@@ -1,5 +1,6 @@
 //! The outcome of a single pass, and the entries that all reports share.
 
+use crate::model::origin::Origin;
 use aedile_state::Operation;
 use serde::{Deserialize, Serialize};
 
@@ -37,8 +38,9 @@ pub(crate) fn operation_name(operation: Operation) -> &'static str {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Problematic))]
 pub struct Problem {
-    /// The file, or the name of a built-in plugin.
-    pub origin: String,
+    /// The file, the directory or the revision.
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub origin: Origin,
     /// The plugin's name, if it is known.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub plugin: Option<String>,

@@ -4,8 +4,11 @@ use aedile_lease::{Frozen, frozen_by, is_native};
 use aedile_log::{LeaseRecord, Log, LogError, NodeRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::model::heartbeat::Heartbeat;
+use crate::model::heartbeat::{Heartbeat, Permissions};
+use crate::model::origin::Origin;
+use crate::model::outcome::RunOutcome;
 use crate::model::report::{LeftObject, ParkedProblem, Problem};
+use crate::model::wait::Wait;
 
 /// A node's role in the election for a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -222,7 +225,7 @@ pub struct LastTick {
     /// One of `done`, `more`, `retry`, `reject`, `trap`, `limit`, `lease-lost`,
     /// `host-error` or `waiting`.
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::model::schema::tick_outcome))]
-    pub outcome: String,
+    pub outcome: RunOutcome,
     /// The plugin's summary, or the error.
     pub summary: String,
     /// CPU time in milliseconds.
@@ -233,9 +236,12 @@ pub struct LastTick {
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
     pub peak_memory: u64,
+    /// Whether its input keeps it out of the job's health.
+    #[serde(skip)]
+    pub is_outside_health: bool,
 }
 
-/// The status of one plugin on one node.
+/// What one node reports about one job.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PluginStatus {
@@ -246,7 +252,8 @@ pub struct PluginStatus {
     /// Digest of the running module, in hexadecimal.
     pub digest: String,
     /// Source of the module: `built-in`, a file path or a revision.
-    pub origin: String,
+    #[cfg_attr(feature = "openapi", schema(value_type = String))]
+    pub origin: Origin,
     /// The named lease whose holder runs the plugin. Unset for the shared lease.
     #[serde(default)]
     #[cfg_attr(feature = "openapi", schema(required))]
@@ -298,18 +305,27 @@ pub struct PluginStatus {
     pub error: Option<String>,
     /// Counters and gauges of the plugin.
     pub metrics: std::collections::BTreeMap<String, f64>,
+    /// What its due run waits for.
+    #[serde(skip)]
+    pub(crate) wait: Option<Wait>,
+    /// Why its canary fails or waits.
+    #[serde(skip)]
+    pub canary_error: Option<String>,
+    /// What it may do, unless a revision says.
+    #[serde(skip)]
+    pub permissions: Option<Permissions>,
 }
 
 impl PluginStatus {
     /// Whether it was loaded from a plugin directory.
     pub(crate) fn is_from_file(&self) -> bool {
-        is_from_file(self.revision, &self.origin)
+        self.origin.module_file().is_some()
     }
-}
 
-/// Whether a plugin with this revision and origin was loaded from a plugin directory.
-pub(crate) fn is_from_file(revision: Option<u64>, origin: &str) -> bool {
-    revision.is_none() && origin.ends_with(".wasm")
+    /// Whether it has paused its run.
+    pub fn is_paused(&self) -> bool {
+        self.wait.as_ref().is_some_and(Wait::is_pause)
+    }
 }
 
 /// Counts of pending maintenance work.

@@ -6,6 +6,7 @@ use aedile_clock::watch;
 use aedile_log::{Log, reloads};
 use aedile_state::Mode;
 
+use super::eligibility::Ineligible;
 use crate::admission::address::StoreKnowledge;
 use crate::admission::judge::AdmissionVerdict;
 use crate::admission::occupancy::Peer;
@@ -31,9 +32,6 @@ pub(crate) struct AdmissionState {
 }
 
 impl AdmissionState {
-    /// Why a node is ineligible before a decision, which is part of a normal start.
-    pub(crate) const COMPARING: &str = "comparing the database with the store";
-
     pub(super) fn verdict(&self, log: &Log) -> Option<AdmissionVerdict> {
         if !Mode::of(&log.view().state).pairs_with_store() {
             return Some(AdmissionVerdict::Unverified);
@@ -65,7 +63,7 @@ impl AdmissionState {
     }
 
     /// Whether the node may hold a lease.
-    pub(crate) fn eligibility(&self, log: &Log) -> Result<(), String> {
+    pub(crate) fn eligibility(&self, log: &Log) -> Result<(), Ineligible> {
         match self.verdict(log) {
             Some(
                 AdmissionVerdict::Active(_)
@@ -73,11 +71,11 @@ impl AdmissionState {
                 | AdmissionVerdict::Rehearsal,
             ) => Ok(()),
             Some(AdmissionVerdict::Doubtful(refusal) | AdmissionVerdict::Refused(refusal)) => {
-                Err(refusal.reason)
+                Err(Ineligible::Fault(refusal.reason))
             }
             Some(AdmissionVerdict::Plausible(_)) | None => {
                 let failure = lock(&self.failure).clone();
-                Err(failure.unwrap_or_else(|| Self::COMPARING.to_owned()))
+                Err(failure.map_or(Ineligible::ComparingWithStore, Ineligible::Fault))
             }
         }
     }

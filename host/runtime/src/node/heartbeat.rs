@@ -13,7 +13,7 @@ use crate::control;
 use crate::control::listings::Listings;
 use crate::model::activity::Activity;
 use crate::model::error::chain;
-use crate::model::heartbeat::{Heartbeat, Permissions};
+use crate::model::heartbeat::Heartbeat;
 use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
 use crate::model::timetable::zone_rules;
 use crate::model::wait::WaitCause;
@@ -64,7 +64,6 @@ struct Summary {
     store_suspect: Option<String>,
     backup_fails: bool,
     truncation_fails: bool,
-    waits: Vec<(String, WaitCause)>,
     may_have_copy: bool,
     listings: Listings,
 }
@@ -80,6 +79,7 @@ struct PluginSummary {
     disabled: bool,
     /// A canary's runs, and whether it waits for its promotion.
     canary: (u32, bool),
+    wait: Option<WaitCause>,
     revision: Option<u64>,
     desired: Option<(u64, &'static str)>,
 }
@@ -230,7 +230,7 @@ impl HeartbeatWriter {
         self.written = Some(summarize(&self.context, &status));
         status.node.clone_from(&row);
         let heartbeat = compose(&self.context, status);
-        let text = match serde_json::to_value(&heartbeat) {
+        let text = match heartbeat.to_row() {
             Ok(text) => text,
             Err(error) => {
                 tracing::warn!(%error, "failed to serialize the heartbeat");
@@ -272,19 +272,6 @@ impl HeartbeatWriter {
 
 /// The node's heartbeat with this status.
 pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
-    let set = context.plugins.set.borrow().clone();
-    let local = set
-        .plugins
-        .iter()
-        .filter(|(_, plugin)| plugin.revision.is_none());
-    let permissions = local.map(|(name, loaded)| {
-        let grants = loaded.manifest().grants.iter();
-        let permissions = Permissions {
-            grants: grants.map(ToString::to_string).collect(),
-            kv_prefixes: loaded.settings.kv_prefixes.clone(),
-        };
-        (name.clone(), permissions)
-    });
     let deps = &context.deps;
     Heartbeat {
         truncation_problem: super::truncation::problem(context),
@@ -292,10 +279,6 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
         status,
         config: deps.services.node_config(&deps.options).report(),
         activity: context.plugins.stats.activities.report(),
-        permissions: permissions.collect(),
-        canary_errors: context.plugins.stats.canary_errors(),
-        input_ticks: context.plugins.stats.input_ticks(),
-        waits: context.plugins.stats.waits(),
         may_have_copy: context.admission.may_have_copy(&deps.log),
         zone_rules: zone_rules().to_owned(),
         standalone: Mode::of(&deps.log.view().state).is_reported_as_standalone(),
@@ -331,6 +314,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
             }) => (*done, awaits_promotion.is_some()),
             _ => (0, false),
         },
+        wait: plugin.wait.as_ref().map(|wait| wait.cause),
         revision: plugin.revision,
         desired: plugin
             .wanted
@@ -339,9 +323,7 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
     });
     let named = status.named_leases.iter();
     let named = named.map(|lease| (lease.name.clone(), lease.role, lease.epoch));
-    let waits = context.plugins.stats.waits().into_iter();
     Summary {
-        waits: waits.map(|(plugin, wait)| (plugin, wait.cause)).collect(),
         may_have_copy: context.admission.may_have_copy(&context.deps.log),
         role: status.role,
         ineligible_reason: (status.role == Role::Ineligible).then(|| status.detail.clone()),

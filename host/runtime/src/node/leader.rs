@@ -10,12 +10,11 @@ use aedile_log::{LogHealth, RunRecord};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::eligibility::Ineligible;
 use crate::control::SHARED_LEASE;
 use crate::control::lease_history::record;
-use crate::node::admission::AdmissionState;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
-use crate::node::store_health::StoreAccess;
 use crate::scheduler::{LeaderIdentity, TermContext, run_term};
 
 /// How often eligibility is checked when nothing changes.
@@ -77,7 +76,7 @@ pub(crate) struct Leader {
     last_term: Option<Term>,
     /// Do not contend before this time, because every plugin was quarantined.
     cool_down: Option<BootInstant>,
-    eligible: Option<Result<(), String>>,
+    eligible: Option<Result<(), Ineligible>>,
     /// When the current freeze was last logged.
     frozen: Option<BootInstant>,
 }
@@ -144,13 +143,11 @@ impl Leader {
         }
     }
 
-    pub(crate) fn set_eligible(&mut self, eligible: Result<(), String>) {
+    pub(crate) fn set_eligible(&mut self, eligible: Result<(), Ineligible>) {
         if self.eligible.as_ref() != Some(&eligible) {
             let lease = self.lease.as_deref().unwrap_or(SHARED_LEASE);
             match &eligible {
-                Err(reason)
-                    if reason == StoreAccess::VERIFYING || reason == AdmissionState::COMPARING =>
-                {
+                Err(reason @ (Ineligible::VerifyingStore | Ineligible::ComparingWithStore)) => {
                     tracing::info!(lease, "{reason}");
                 }
                 Err(reason) if self.context.deps.options.contends => {
@@ -159,7 +156,8 @@ impl Leader {
                 Err(reason) => tracing::info!(lease, %reason, "this node runs as a follower only"),
                 Ok(()) => {}
             }
-            self.election.keeper.set_eligible(eligible.clone());
+            let worded = eligible.clone().map_err(|reason| reason.to_string());
+            self.election.keeper.set_eligible(worded);
             self.eligible = Some(eligible);
             self.context.plugins.stats.notify_changed();
         }
@@ -170,13 +168,14 @@ impl Leader {
         let eligible = self
             .relocate()
             .await
+            .map_err(Ineligible::Fault)
             .and_then(|()| self.check_eligibility());
         if eligible.is_ok() {
             self.election.occupy(&self.context).await;
         } else {
             self.election.vacate(&self.context).await;
         }
-        let ineligible = eligible.as_ref().err().cloned();
+        let ineligible = eligible.as_ref().err().map(Ineligible::to_string);
         self.set_eligible(eligible);
         if let Some(reason) = ineligible {
             self.end_term(EndCause::Ineligible(reason)).await;
@@ -195,14 +194,48 @@ impl Leader {
         Ok(())
     }
 
-    fn check_eligibility(&mut self) -> Result<(), String> {
+    fn check_eligibility(&mut self) -> Result<(), Ineligible> {
         if !self.context.deps.options.contends {
-            return Err("the node was started with --no-lease".to_owned());
+            return Err(Ineligible::FollowerOnly);
         }
         if let Some(stall) = self.context.watchdog.stall() {
-            return Err(stall);
+            return Err(Ineligible::Fault(stall));
         }
         let now = self.context.deps.clock.boot();
+        self.check_log(now).map_err(Ineligible::Fault)?;
+        self.context.admission.eligibility(&self.context.deps.log)?;
+        self.context.store_health.access.borrow().eligibility()?;
+        if self.lease.is_some()
+            && let Leadership::WrongRole { detail } = &*self.context.leases.leadership.borrow()
+        {
+            return Err(Ineligible::Fault(detail.clone()));
+        }
+        let lease = self.lease.as_deref();
+        let set = self.context.plugins.set.borrow().clone();
+        let users = self.context.plugins.stats.lease_users(&set);
+        let mut led = users.filter(|loaded| loaded.is_led_by(lease)).peekable();
+        if led.peek().is_none() {
+            return Err(Ineligible::NoJob);
+        }
+        // Another node may be able to run plugins that are stopped only here.
+        let stops = self.context.plugins.stops.borrow().clone();
+        if led.all(|loaded| stops.stops(loaded.name())) {
+            return Err(Ineligible::AllStopped);
+        }
+        if self.cool_down.is_some_and(|until| now < until) {
+            return Err(Ineligible::AllQuarantined);
+        }
+        self.cool_down = None;
+        // A leader that can do no work must not keep renewing the lease.
+        if self.leading.is_some() && self.context.plugins.stats.all_quarantined(&set, lease) {
+            self.cool_down = Some(now + self.context.deps.options.quarantine);
+            return Err(Ineligible::AllQuarantined);
+        }
+        Ok(())
+    }
+
+    /// Fails unless the node is up to date with the log, and can write to it.
+    fn check_log(&self, now: BootInstant) -> Result<(), String> {
         match &*self.context.deps.log.health().borrow() {
             LogHealth::Healthy => {}
             LogHealth::Unreachable { error, since } => {
@@ -223,34 +256,6 @@ impl Leader {
         }
         if let Some(obstacle) = self.context.deps.log.write_obstacle() {
             return Err(obstacle);
-        }
-        self.context.admission.eligibility(&self.context.deps.log)?;
-        self.context.store_health.access.borrow().eligibility()?;
-        if self.lease.is_some()
-            && let Leadership::WrongRole { detail } = &*self.context.leases.leadership.borrow()
-        {
-            return Err(detail.clone());
-        }
-        let lease = self.lease.as_deref();
-        let set = self.context.plugins.set.borrow().clone();
-        let users = self.context.plugins.stats.lease_users(&set);
-        let mut led = users.filter(|loaded| loaded.is_led_by(lease)).peekable();
-        if led.peek().is_none() {
-            return Err("no plugin is enabled".to_owned());
-        }
-        // Another node may be able to run plugins that are stopped only here.
-        let stops = self.context.plugins.stops.borrow().clone();
-        if led.all(|loaded| stops.stops(loaded.name())) {
-            return Err("the stop file stops every plugin on this node".to_owned());
-        }
-        if self.cool_down.is_some_and(|until| now < until) {
-            return Err("every plugin is quarantined; another node may try".to_owned());
-        }
-        self.cool_down = None;
-        // A leader that can do no work must not keep renewing the lease.
-        if self.leading.is_some() && self.context.plugins.stats.all_quarantined(&set, lease) {
-            self.cool_down = Some(now + self.context.deps.options.quarantine);
-            return Err("every plugin is quarantined; another node may try".to_owned());
         }
         Ok(())
     }

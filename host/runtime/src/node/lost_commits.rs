@@ -178,7 +178,7 @@ impl WaitWriter<'_> {
             .plugins
             .get(plugin)
             .filter(|plugin| plugin.revision.is_none())?;
-        if loaded.origin.ends_with(".wasm") {
+        if loaded.origin.module_file().is_some() {
             // Any revision displaces a file, until it is removed.
             let placeholder = Record::new(Action::Disable, ModuleRef::Embedded, String::new());
             return Some((placeholder, Action::Remove));

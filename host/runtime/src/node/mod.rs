@@ -8,6 +8,7 @@ mod archive_monitor;
 mod backlog_monitor;
 mod context;
 mod election;
+mod eligibility;
 mod heartbeat;
 mod leader;
 mod lease_state;

@@ -124,7 +124,7 @@ impl Observer {
         let loaded = set
             .plugins
             .get(name)
-            .filter(|loaded| !loaded.origin.ends_with(".wasm"))
+            .filter(|loaded| loaded.origin.module_file().is_none())
             .filter(|loaded| ours && loaded.revision.is_none() && !loaded.canary_only)?;
         let grants = &loaded.manifest().grants;
         let grants = grants.iter().map(ToString::to_string).collect();

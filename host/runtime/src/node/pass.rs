@@ -396,7 +396,7 @@ async fn lead(
         .chain(
             set.problems
                 .iter()
-                .map(|problem| (problem.origin.clone(), problem.text.clone())),
+                .map(|problem| (problem.origin.to_string(), problem.text.clone())),
         )
         .chain(tasks.orphans.blocked().map(|reason| {
             (

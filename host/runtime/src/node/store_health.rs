@@ -6,6 +6,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, watch};
 use aedile_storage::Store;
 
+use super::eligibility::Ineligible;
 use crate::model::lock;
 
 /// Whether this node can use the store.
@@ -23,9 +24,6 @@ pub(crate) enum StoreAccess {
 }
 
 impl StoreAccess {
-    /// Why a node is ineligible while [`Self::Unverified`], which is part of a normal start.
-    pub(crate) const VERIFYING: &str = "verifying the store before taking over";
-
     pub(crate) fn problem(&self) -> Option<&String> {
         match self {
             Self::Usable | Self::Unverified => None,
@@ -34,11 +32,13 @@ impl StoreAccess {
     }
 
     /// Whether the node may hold a lease.
-    pub(crate) fn eligibility(&self) -> Result<(), String> {
+    pub(crate) fn eligibility(&self) -> Result<(), Ineligible> {
         match self {
             Self::Usable | Self::Impaired(_) => Ok(()),
-            Self::Unverified => Err(Self::VERIFYING.to_owned()),
-            Self::Yielding(_) => Err("this node cannot use the store".to_owned()),
+            Self::Unverified => Err(Ineligible::VerifyingStore),
+            Self::Yielding(_) => Err(Ineligible::Fault(
+                "this node cannot use the store".to_owned(),
+            )),
         }
     }
 }

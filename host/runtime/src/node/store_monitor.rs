@@ -84,7 +84,8 @@ pub(crate) async fn follow(context: &NodeContext, takes_over: bool) -> Infallibl
 async fn divergence(context: &NodeContext, archive: &mut Option<Head>) -> Option<String> {
     let deps = &context.deps;
     if !context.admission.owns_archive(&deps.log) {
-        return context.admission.eligibility(&deps.log).err();
+        let ineligible = context.admission.eligibility(&deps.log).err();
+        return ineligible.map(|reason| reason.to_string());
     }
     let is_known = match archive {
         Some(head) => head.is_unchanged(&deps.store).await.unwrap_or(true),

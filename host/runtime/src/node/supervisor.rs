@@ -8,6 +8,7 @@ use aedile_clock::{BootInstant, watch};
 use aedile_lease::Keeper;
 use tokio_util::sync::CancellationToken;
 
+use super::eligibility::Ineligible;
 use crate::model::status::Status;
 use crate::node::context::NodeContext;
 use crate::node::heartbeat::HeartbeatWriter;
@@ -165,7 +166,7 @@ impl Supervisor {
                     Err(error) => {
                         let error = crate::model::error::chain(&error);
                         let reason = format!("not caught up with the log: {error}");
-                        self.leader.set_eligible(Err(reason));
+                        self.leader.set_eligible(Err(Ineligible::Fault(reason)));
                         self.publish();
                         tracing::warn!(%error, "not caught up with the log yet");
                         tokio::select! {

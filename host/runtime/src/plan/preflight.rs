@@ -13,6 +13,7 @@ use super::{NotExercised, Plan, TickReport};
 use crate::backend::services::Services;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
+use crate::model::origin::Origin;
 use crate::model::spec::JobSpec;
 use crate::scheduler::{PluginPass, Ticker as _};
 use crate::source::{GrantSource, load};
@@ -137,7 +138,7 @@ async fn load_and_tick(
         enabled: true,
         ..candidate.settings
     };
-    let origin = "preflight".to_owned();
+    let origin = Origin::Other("preflight".to_owned());
     let is_builtin = services.is_standby(&candidate.bytes);
     let mut loaded = load(
         &engine,

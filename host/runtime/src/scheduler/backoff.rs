@@ -64,8 +64,8 @@ impl BackoffWatch {
         let backoff = stats.backoff(&self.plugin)?;
         let follows = self.last_ended_run();
         stats.change_backoff(&self.plugin, |backoff| backoff.follows = follows);
-        let needs_operator =
-            ticked.trigger == Some(RunTrigger::Schedule) && ticked.status() == TickStatus::Failed;
+        let needs_operator = ticked.context.trigger == Some(RunTrigger::Schedule)
+            && ticked.status() == TickStatus::Failed;
         if needs_operator || backoff.stored_state.is_some() {
             let stored_state = Some(self.stored_state());
             stats.change_backoff(&self.plugin, |backoff| backoff.stored_state = stored_state);

@@ -17,6 +17,7 @@ use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
 use crate::control::upgrade::former_offset;
 use crate::guard::Guards;
 use crate::model::elapsed;
+use crate::model::origin::Origin;
 use crate::model::report::Problem;
 use crate::model::timetable::{Cron, Timetable};
 use crate::source::{LoadedPlugin, PluginSet};
@@ -190,7 +191,7 @@ pub(super) fn begin(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
 /// A directory or built-in plugin, without its module.
 #[derive(Debug)]
 pub(super) struct LocalPlugin {
-    origin: String,
+    origin: Origin,
     is_idempotent: bool,
 }
 
@@ -227,9 +228,9 @@ pub(super) fn removed<'a>(
         .map(|(name, _)| name.as_str())
 }
 
-pub(super) fn has_problem(set: &PluginSet, name: &str, origin: &str) -> bool {
+pub(super) fn has_problem(set: &PluginSet, name: &str, origin: &Origin) -> bool {
     let is_own =
-        |problem: &Problem| problem.origin == origin || problem.plugin.as_deref() == Some(name);
+        |problem: &Problem| problem.origin == *origin || problem.plugin.as_deref() == Some(name);
     set.problems.iter().any(is_own)
 }
 

@@ -10,7 +10,6 @@ use crate::control::job_health::ALERT_DELAY;
 use crate::control::job_health::facts::{AfterTick, Attempt, Event, RunResult, Tick};
 use crate::model::elapsed;
 use crate::model::outcome::RunOutcome;
-use crate::model::status::is_from_file;
 use crate::model::timetable::Timetable;
 use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
@@ -38,9 +37,8 @@ impl HealthReporter {
 
     /// Reports where the version that is about to run comes from.
     pub(super) fn loaded(&self, loaded: &LoadedPlugin) {
-        let is_file = is_from_file(loaded.revision, &loaded.origin);
-        self.job
-            .note(Event::Loaded(is_file.then(|| loaded.origin.clone())));
+        let file = loaded.origin.module_file().map(str::to_owned);
+        self.job.note(Event::Loaded(file));
     }
 
     /// Reports when the next scheduled attempt is due.
@@ -95,7 +93,7 @@ impl HealthReporter {
             TickStatus::Paused(_) => RunOutcome::More,
             _ => ticked.end.outcome,
         };
-        let ends_run = match ticked.trigger {
+        let ends_run = match ticked.context.trigger {
             Some(RunTrigger::Schedule) => status == TickStatus::Finished,
             _ => matches!(status.settlement(), Settlement::Complete | Settlement::Fail),
         };
@@ -117,12 +115,12 @@ impl HealthReporter {
         };
         self.job.note(Event::Ticked(Tick {
             attempt: self.attempt(loaded, result, ticked.end.text.clone()),
-            run: ticked.run.as_ref().map(|run| run.id.clone()),
+            run: ticked.context.run.as_ref().map(|run| run.id.clone()),
             items: ticked.items(),
             after_tick,
             is_setback: outcome == RunOutcome::Reject && totals.has_work(),
         }));
-        if ends_run && ticked.trigger == Some(RunTrigger::Request) {
+        if ends_run && ticked.context.trigger == Some(RunTrigger::Request) {
             self.job.save_soon();
         }
         // Once the log has the run's end, no successor of a crashed leader would learn its result.

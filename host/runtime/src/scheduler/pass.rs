@@ -135,7 +135,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
                 {
                     break;
                 }
-                if !ticked.had_input && !ticked.is_retry {
+                if !ticked.context.had_input && !ticked.context.is_retry {
                     activity.add(loaded, &ticked);
                     let has_finished = ticked.status() == TickStatus::Finished;
                     if activity.has_acted_outside
@@ -370,7 +370,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             _ => ended.into_iter().find_map(|request| request.reason),
         };
         if let Some(reason) = reason {
-            let failure = format!("run {}: {reason}", ticked.requests.join(", "));
+            let failure = format!("run {}: {reason}", ticked.context.requests.join(", "));
             self.failures.push((loaded.name().to_owned(), failure));
         }
         ticked

@@ -17,13 +17,14 @@ use super::status::TickStatus;
 use super::{health_report, metrics};
 use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
-use crate::model::lock;
+use crate::model::heartbeat::Permissions;
 use crate::model::runs::{is_interim, is_same_entry};
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::spec::JobSpec;
 use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::Wait;
+use crate::model::{lock, millis};
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// Runs kept in memory.
@@ -46,8 +47,6 @@ struct Entry {
     /// What its due run waits for.
     wait: Option<Wait>,
     last: Option<LastTick>,
-    /// Whether `last` had an input that keeps it out of the job's health.
-    last_had_input: bool,
     ticks: u64,
     failed: u64,
     cpu: Duration,
@@ -233,7 +232,7 @@ impl PluginStats {
                     entry.breaker.quarantined &= !has_attempts;
                     if has_attempts && ticked.status() != TickStatus::NotStarted {
                         entry.backoff = None;
-                    } else if ticked.trigger == Some(RunTrigger::Schedule) {
+                    } else if ticked.context.trigger == Some(RunTrigger::Schedule) {
                         entry.backoff = Some(Backoff {
                             until: self.clock.boot() + wait,
                             stored_state: None,
@@ -315,28 +314,6 @@ impl PluginStats {
         self.notify_changed();
     }
 
-    /// What due runs wait for, by plugin.
-    pub(crate) fn waits(&self) -> BTreeMap<String, Wait> {
-        (self.entries().iter())
-            .filter_map(|(name, entry)| Some((name.clone(), entry.wait.clone()?)))
-            .collect()
-    }
-
-    /// Why canaries fail or wait, by plugin.
-    pub(crate) fn canary_errors(&self) -> BTreeMap<String, String> {
-        (self.entries().iter())
-            .filter_map(|(name, entry)| Some((name.clone(), entry.canary.obstacle()?)))
-            .collect()
-    }
-
-    /// The start of each job's last tick, if its input keeps that out of the job's health.
-    pub(crate) fn input_ticks(&self) -> BTreeMap<String, i64> {
-        (self.entries().iter())
-            .filter(|(_, entry)| entry.last_had_input)
-            .filter_map(|(name, entry)| Some((name.clone(), entry.last.as_ref()?.started)))
-            .collect()
-    }
-
     /// Clears the scheduling state of the plugins under `lease` when its term ends.
     pub(crate) fn term_ended(&self, set: &PluginSet, lease: Option<&str>) {
         let others = |name: &str| {
@@ -411,39 +388,10 @@ impl PluginStats {
         let mut all: Vec<PluginStatus> = plugins
             .iter()
             .map(|(&name, &loaded)| {
-                let empty = Entry::default();
-                let entry = entries.get(name).unwrap_or(&empty);
-                if loaded.canary_only {
-                    return PluginStatus {
-                        name: name.clone(),
-                        state: PluginState::Absent,
-                        schedule: loaded.timetable.text(),
-                        limits: (&loaded.settings.limits.applied()).into(),
-                        ..PluginStatus::default()
-                    };
-                }
                 let leads = led.contains(&loaded.settings.lease);
-                PluginStatus {
-                    name: name.clone(),
-                    version: loaded.manifest().version.to_string(),
-                    digest: loaded.plugin.digest().to_owned(),
-                    origin: loaded.origin.clone(),
-                    lease: loaded.settings.lease.clone(),
-                    revision: loaded.revision,
-                    wanted: None,
-                    rolled_back_from: None,
-                    schedule: loaded.timetable.text(),
-                    limits: (&loaded.settings.limits.applied()).into(),
-                    state: entry.state(loaded, leads, stops),
-                    last: entry.last.clone(),
-                    next: entry.next.filter(|_| leads).map(|(_, unix)| unix),
-                    ticks: entry.ticks,
-                    failed: entry.failed,
-                    cpu_ms: u64::try_from(entry.cpu.as_millis()).unwrap_or(u64::MAX),
-                    failures: entry.breaker.failures,
-                    loads: entry.loads,
-                    error: entry.breaker.error.clone(),
-                    metrics: entry.metrics.values(),
+                match entries.get(name) {
+                    Some(entry) => entry.report(loaded, leads, stops),
+                    None => Entry::default().report(loaded, leads, stops),
                 }
             })
             .chain(absent)
@@ -478,7 +426,7 @@ impl PluginStats {
 
 /// Whether a tick counts towards the plugin's circuit breaker. The rejection of an input is no fault.
 fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
-    health_report::counts(loaded, ticked.had_input)
+    health_report::counts(loaded, ticked.context.had_input)
         && !ticked.is_inconclusive()
         && !ticked.rejects_input()
 }
@@ -518,18 +466,53 @@ impl Entry {
         self.ticks += 1;
         self.failed += u64::from(ticked.end.failure.is_some());
         self.cpu += ticked.usage.cpu;
-        self.last_had_input = !health_report::counts(loaded, ticked.had_input);
         self.last = Some(LastTick {
             started: ticked.started.0,
-            took_ms: u64::try_from(ticked.took.as_millis()).unwrap_or(u64::MAX),
-            outcome: ticked.end.outcome.to_string(),
+            took_ms: millis(ticked.took),
+            outcome: ticked.end.outcome,
             summary: ticked.end.text.clone(),
-            cpu_ms: u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX),
-            peak_memory: ticked.peak_memory as u64,
+            cpu_ms: millis(ticked.usage.cpu),
+            peak_memory: ticked.usage.peak_memory as u64,
+            is_outside_health: !health_report::counts(loaded, ticked.context.had_input),
         });
         // The last tick of a replaced version must not bring its series back.
         if self.digest == loaded.plugin.digest() {
             self.metrics.record(ticked);
+        }
+    }
+
+    /// The job's report, without its rollout. `leads` says whether this node holds its lease.
+    fn report(&self, loaded: &LoadedPlugin, leads: bool, stops: &StopList) -> PluginStatus {
+        let unloaded = PluginStatus {
+            name: loaded.name().to_owned(),
+            state: PluginState::Absent,
+            schedule: loaded.timetable.text(),
+            limits: (&loaded.settings.limits.applied()).into(),
+            wait: self.wait.clone(),
+            canary_error: self.canary.obstacle(),
+            permissions: local_permissions(loaded),
+            ..PluginStatus::default()
+        };
+        if loaded.canary_only {
+            return unloaded;
+        }
+        PluginStatus {
+            version: loaded.manifest().version.to_string(),
+            digest: loaded.plugin.digest().to_owned(),
+            origin: loaded.origin.clone(),
+            lease: loaded.settings.lease.clone(),
+            revision: loaded.revision,
+            state: self.state(loaded, leads, stops),
+            last: self.last.clone(),
+            next: self.next.filter(|_| leads).map(|(_, unix)| unix),
+            ticks: self.ticks,
+            failed: self.failed,
+            cpu_ms: millis(self.cpu),
+            failures: self.breaker.failures,
+            loads: self.loads,
+            error: self.breaker.error.clone(),
+            metrics: self.metrics.values(),
+            ..unloaded
         }
     }
 
@@ -550,6 +533,18 @@ impl Entry {
             PluginState::Ready
         }
     }
+}
+
+/// The permissions of a job that has no revision, which only its node knows.
+fn local_permissions(loaded: &LoadedPlugin) -> Option<Permissions> {
+    if loaded.revision.is_some() {
+        return None;
+    }
+    let grants = loaded.manifest().grants.iter();
+    Some(Permissions {
+        grants: grants.map(ToString::to_string).collect(),
+        kv_prefixes: loaded.settings.kv_prefixes.clone(),
+    })
 }
 
 /// Logs health transitions only. Repeated failures and occasional retries are not logged.

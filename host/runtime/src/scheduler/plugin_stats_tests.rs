@@ -70,7 +70,7 @@ async fn a_superseded_success_does_not_count_for_the_next_revision() {
 async fn a_superseded_failure_does_not_count_against_the_next_revision() {
     let (stats, [one, two]) = overtaken().await;
     let mut bad = TickResult::for_test("why", Some(Failure::Fault), false);
-    bad.trigger = Some(RunTrigger::Schedule);
+    bad.context.trigger = Some(RunTrigger::Schedule);
     stats.ended(&one, &bad, &entropy());
     assert_eq!(
         stats.judge(&one, &bad, 1),

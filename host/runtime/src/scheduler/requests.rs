@@ -19,6 +19,7 @@ use super::policy::attempts::Ending;
 use super::policy::{Queue, Trigger, request_attempts};
 use super::request_sweep::FILE_REMOVED;
 use super::status::Settlement;
+use super::tick::RunContext;
 use crate::backend::{Backend as _, Live};
 use crate::control::new_runs::run_in_doubt;
 use crate::control::requested::finish::{KeyWriter, decide};
@@ -33,6 +34,7 @@ use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::status::WantedState;
+use crate::model::trigger::RunTrigger;
 use crate::source::{LoadedPlugin, PluginSet};
 
 /// Maximum number of requests that one tick serves.
@@ -191,13 +193,25 @@ impl Requests {
         })
     }
 
-    /// Names the current run's requests and their authors in a tick's result.
-    pub(super) fn attribute(&self, ticked: &mut TickResult) {
-        ticked.had_input = self.input().is_some();
-        for request in &self.serving {
-            ticked.is_retry |= request.stored.retry.is_some();
-            ticked.asked.push(request.stored.who.clone());
-            ticked.requests.push(request.id.clone());
+    /// The context of a tick of `run`, with the requests that it serves and their authors.
+    pub(super) fn context(
+        &self,
+        trigger: RunTrigger,
+        run: RunIdentity,
+        id_use: IdUse,
+    ) -> RunContext {
+        let served = self.serving.iter();
+        RunContext {
+            trigger: Some(trigger),
+            run: Some(run),
+            id_use,
+            asked: served
+                .clone()
+                .map(|request| request.stored.who.clone())
+                .collect(),
+            requests: served.clone().map(|request| request.id.clone()).collect(),
+            had_input: self.input().is_some(),
+            is_retry: served.clone().any(|request| request.stored.retry.is_some()),
         }
     }
 
@@ -351,8 +365,8 @@ impl Requests {
             progress.may_have_committed |= may_have_committed;
             progress.may_have_committed &= !loaded.is_idempotent();
             let ends = matches!(settlement, Settlement::Complete | Settlement::Fail);
-            if ticked.id_use == IdUse::Read || ends {
-                progress.run.clone_from(&ticked.run);
+            if ticked.context.id_use == IdUse::Read || ends {
+                progress.run.clone_from(&ticked.context.run);
             }
         }
         self.note_result(run);

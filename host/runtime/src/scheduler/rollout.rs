@@ -57,12 +57,12 @@ pub(super) async fn count_canary_run(
     ticked: &TickResult,
     stop: &CancellationToken,
 ) {
-    let (Some(canary), Some(run)) = (&loaded.canary, &ticked.run) else {
+    let (Some(canary), Some(run)) = (&loaded.canary, &ticked.context.run) else {
         return;
     };
     let has_ended = match ticked.status() {
         TickStatus::Finished | TickStatus::Failed => true,
-        TickStatus::More(Work::None) => ticked.trigger == Some(RunTrigger::Request),
+        TickStatus::More(Work::None) => ticked.context.trigger == Some(RunTrigger::Request),
         _ => false,
     };
     if has_ended
@@ -186,7 +186,7 @@ pub(super) async fn judge(
             writer.roll_back(revision, &error).await;
         }
         ProbationVerdict::Undecided
-            if ticked.trigger == Some(RunTrigger::Schedule)
+            if ticked.context.trigger == Some(RunTrigger::Schedule)
                 && ticked.status() == TickStatus::Failed
                 && is_on_probation() =>
         {

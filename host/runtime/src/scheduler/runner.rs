@@ -243,7 +243,7 @@ impl Runner {
 
     /// What the run of the last tick has done, unless that could not start.
     pub(super) fn totals_after(&self, last: &TickResult) -> Option<Totals> {
-        self.totals_of(last.run.as_ref()?)
+        self.totals_of(last.context.run.as_ref()?)
     }
 
     async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {
@@ -325,7 +325,7 @@ impl Runner {
             Ok(())
         };
         let counts = health_report::counts(loaded, requests.input().is_some());
-        let mut ticked = if is_held {
+        let ticked = if is_held {
             let end = TickOutcome::waiting(Wait::address());
             TickResult::with_outcome(guards.backend.clock.unix(), end)
         } else if let Err(error) = guard {
@@ -349,17 +349,16 @@ impl Runner {
             let health = counts.then_some(&self.health);
             observe(ticking, &resumed, end_wait, health).await
         };
-        ticked.trigger = Some(trigger);
-        (ticked.run, ticked.id_use) = match current.get() {
-            Some(run) => (Some(run.identity.clone()), run.id_use()),
-            None => (Some(identity.clone()), IdUse::Unread),
+        let context = match current.get() {
+            Some(run) => requests.context(trigger, run.identity.clone(), run.id_use()),
+            None => requests.context(trigger, identity.clone(), IdUse::Unread),
         };
         let mark = RunMark::find(&guards.backend.latest().state, &self.plugin, &identity.id);
-        ticked.noted.conclude(loaded.is_idempotent(), mark.as_ref());
-        requests.attribute(&mut ticked);
+        let ticked = ticked.in_run(context, loaded.is_idempotent(), mark.as_ref());
         tracker.tick_ended(&ticked);
         let describes_run = current.get().is_some_and(|run| run.has_read_totals());
-        tally.add(&mut ticked, describes_run);
+        let text = tally.add(&ticked, describes_run);
+        let ticked = ticked.described_as(text);
         let totals = self.tally.insert(tally).totals;
         let turn = account.get().and_then(|account| account.waits.take_turn());
         self.follow_wait(&ticked, earlier, turn);
@@ -425,7 +424,8 @@ impl Runner {
             self.requests.note_result(self.runs.unwritten());
         }
         let ended = Box::pin(self.requests.settle(loaded, ticked, run)).await;
-        self.report_given_up(loaded, ticked.run.as_ref()).await;
+        self.report_given_up(loaded, ticked.context.run.as_ref())
+            .await;
         // A pass, or a retry after failed items, can start over under the same id.
         if ticked.status() == TickStatus::Finished {
             self.tally = Some(RunTally::default());

@@ -53,7 +53,7 @@ struct Sums {
 impl Sums {
     /// Saturates, because a plugin can report any count.
     fn add(&mut self, ticked: &TickResult) {
-        let cpu_ms = u64::try_from(ticked.cpu.as_millis()).unwrap_or(u64::MAX);
+        let cpu_ms = u64::try_from(ticked.usage.cpu.as_millis()).unwrap_or(u64::MAX);
         for (sum, more) in [
             (&mut self.ticks, 1),
             (&mut self.log_dropped, ticked.usage.log_dropped),
@@ -64,10 +64,11 @@ impl Sums {
             *sum = sum.saturating_add(more);
         }
         self.items.add(ticked.items());
-        self.peak_memory = self.peak_memory.max(ticked.peak_memory);
+        self.peak_memory = self.peak_memory.max(ticked.usage.peak_memory);
         self.reclaimed += ticked.reclaimed;
         self.noted.add(&ticked.noted);
         let new: Vec<_> = ticked
+            .context
             .asked
             .iter()
             .filter(|who| !self.asked.contains(who))
@@ -108,9 +109,9 @@ impl OpenEntry {
             },
             sums: Sums::default(),
             totals: Totals::default(),
-            trigger: first.trigger,
-            run: first.run.clone(),
-            request_ids: first.requests.clone(),
+            trigger: first.context.trigger,
+            run: first.context.run.clone(),
+            request_ids: first.context.requests.clone(),
             revision: loaded.revision,
             is_interim: true,
             unwritten_since: None,
@@ -124,8 +125,8 @@ impl OpenEntry {
     }
 
     fn takes(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
-        self.is_of_run(ticked.run.as_ref())
-            && self.request_ids == ticked.requests
+        self.is_of_run(ticked.context.run.as_ref())
+            && self.request_ids == ticked.context.requests
             && self.revision == loaded.revision
             && self.record.digest == loaded.plugin.digest()
     }
@@ -184,7 +185,7 @@ impl RunRecorder {
     ) -> Option<Run> {
         let mut continues_entry = false;
         if let Some(entry) = &self.entry {
-            continues_entry = entry.is_of_run(ticked.run.as_ref());
+            continues_entry = entry.is_of_run(ticked.context.run.as_ref());
             if !entry.takes(loaded, ticked) {
                 self.flush().await;
                 self.entry = None;
@@ -201,7 +202,7 @@ impl RunRecorder {
         let entry = self.entry.insert(entry);
         entry.sums.add(ticked);
         entry.totals = totals;
-        entry.run.clone_from(&ticked.run);
+        entry.run.clone_from(&ticked.context.run);
         entry.record.ended = ended;
         entry.record.outcome = ticked.end.outcome.to_string();
         entry.record.summary.clone_from(&ticked.end.text);
@@ -403,7 +404,7 @@ mod tests {
     fn an_entry_remembers_who_requested_its_first_tick() {
         let mut sums = Sums::default();
         let mut requested = TickResult::for_test("", None, false);
-        requested.asked.push("ci".to_owned());
+        requested.context.asked.push("ci".to_owned());
         sums.add(&requested);
         sums.add(&TickResult::for_test("", None, false));
         assert_eq!(sums.asked, ["ci"]);

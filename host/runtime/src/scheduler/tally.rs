@@ -67,32 +67,37 @@ impl RunTally {
         tally
     }
 
-    /// Adds a tick, and rewrites its text unless that `describes_run` already.
-    pub(super) fn add(&mut self, ticked: &mut TickResult, describes_run: bool) {
+    /// Adds a tick, and returns a text for the whole run. That is the tick's own if it `describes_run`.
+    pub(super) fn add(&mut self, ticked: &TickResult, describes_run: bool) -> String {
         let (earlier, own) = (self.totals, ticked.totals());
         self.totals.add(own);
-        let end = &mut ticked.end;
+        let end = &ticked.end;
         self.totals.at_least |= self.has_unreported_work && end.failure.is_some();
         self.has_unreported_work =
             own.done == 0 && (self.has_unreported_work || own.changed_rows > 0);
         if !end.outcome.is_success() {
-            if self.totals.has_work() {
-                end.text = join_clauses(&end.text, &clause(self.totals));
-            }
             self.result.clear();
-            return;
+            if self.totals.has_work() {
+                return join_clauses(&end.text, &clause(self.totals));
+            }
+            return end.text.clone();
         }
         let is_idle = end.text.is_empty() && !own.has_work();
         if is_idle && !self.result.is_empty() {
-            end.text.clone_from(&self.result);
-        } else if end.text.is_empty() {
+            return self.result.clone();
+        }
+        self.result = if end.text.is_empty() {
             if earlier.has_work() || (earlier.at_least && !is_idle) {
-                end.text = clause(self.totals);
+                clause(self.totals)
+            } else {
+                String::new()
             }
         } else if !describes_run && (earlier.has_work() || earlier.at_least) {
-            end.text = format!("{}; latest: {}", clause(self.totals), end.text);
-        }
-        self.result.clone_from(&end.text);
+            format!("{}; latest: {}", clause(self.totals), end.text)
+        } else {
+            end.text.clone()
+        };
+        self.result.clone()
     }
 }
 
@@ -172,8 +177,7 @@ mod tests {
             let failure = outcome.is_failure().then_some(Failure::Reject);
             let mut ticked = TickResult::for_test(text, failure, false);
             (ticked.end.outcome, ticked.done) = (outcome, done);
-            tally.add(&mut ticked, describes_run);
-            ticked.end.text
+            tally.add(&ticked, describes_run)
         });
         Vec::from_iter(texts).pop().unwrap()
     }

@@ -14,6 +14,7 @@ use tracing::{Instrument as _, Span};
 use super::status::{TickStatus, Work};
 use crate::backend::{Backend, BackendError};
 use crate::control::rollback::is_withdrawn;
+use crate::control::run_mark::RunMark;
 use crate::control::state_version;
 use crate::guard::Guards;
 use crate::host::PluginHost;
@@ -41,15 +42,11 @@ pub(crate) struct LeaderIdentity {
     pub(crate) epoch: u64,
 }
 
-/// The result of a tick.
-#[derive(Clone, Debug)]
-pub(crate) struct TickResult {
-    pub(crate) started: UnixMillis,
-    /// The database time given to the plugin; `None` if it was unavailable.
-    pub(crate) now: Option<UnixMillis>,
-    /// Why it ran; `None` for a dry run.
+/// The run of a live tick, and the requests that it serves. The default is that of a dry run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RunContext {
+    /// Why it ran.
     pub(crate) trigger: Option<RunTrigger>,
-    /// Its run; `None` for a dry run.
     pub(crate) run: Option<RunIdentity>,
     pub(crate) id_use: IdUse,
     /// Who requested the tick; empty for a scheduled tick.
@@ -60,6 +57,16 @@ pub(crate) struct TickResult {
     pub(crate) had_input: bool,
     /// Whether it ran an earlier run again, at an operator's request.
     pub(crate) is_retry: bool,
+}
+
+/// The result of a tick.
+#[derive(Clone, Debug)]
+pub(crate) struct TickResult {
+    pub(crate) started: UnixMillis,
+    /// The database time given to the plugin; `None` if it was unavailable.
+    pub(crate) now: Option<UnixMillis>,
+    /// The run that it belongs to.
+    pub(crate) context: RunContext,
     pub(crate) took: Duration,
     pub(crate) end: TickOutcome,
     pub(crate) more: bool,
@@ -72,9 +79,7 @@ pub(crate) struct TickResult {
     pub(crate) reclaimed: Reclaimed,
     /// Whether it made progress on work that spans several ticks.
     pub(crate) advanced: bool,
-    pub(crate) cpu: Duration,
     pub(crate) usage: Usage,
-    pub(crate) peak_memory: usize,
     pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) gauges: BTreeMap<String, f64>,
     /// The tick's log lines and call results.
@@ -110,7 +115,7 @@ impl TickResult {
     /// Whether it has asked for another tick of its attempt, with or without a pause.
     pub(crate) fn continues_run(&self) -> bool {
         match self.status() {
-            TickStatus::More(Work::None) => self.requests.is_empty(),
+            TickStatus::More(Work::None) => self.context.requests.is_empty(),
             TickStatus::Paused(_) => true,
             _ => self.more,
         }
@@ -158,7 +163,24 @@ impl TickResult {
 
     /// Whether it rejected a request's input. That fails the request, but is no fault of the plugin.
     pub(crate) fn rejects_input(&self) -> bool {
-        self.had_input && self.end.failure == Some(Failure::Reject)
+        self.context.had_input && self.end.failure == Some(Failure::Reject)
+    }
+
+    /// This tick as part of a live run, whose `mark` may settle a commit that was in doubt.
+    pub(super) fn in_run(
+        mut self,
+        context: RunContext,
+        is_idempotent: bool,
+        mark: Option<&RunMark>,
+    ) -> Self {
+        self.noted.conclude(is_idempotent, mark);
+        Self { context, ..self }
+    }
+
+    /// This tick with a text that accounts for its whole run.
+    pub(super) fn described_as(self, text: String) -> Self {
+        let end = TickOutcome { text, ..self.end };
+        Self { end, ..self }
     }
 
     /// A result with no work done.
@@ -170,13 +192,7 @@ impl TickResult {
         Self {
             started,
             now: None,
-            trigger: None,
-            run: None,
-            id_use: IdUse::Unread,
-            asked: Vec::new(),
-            requests: Vec::new(),
-            had_input: false,
-            is_retry: false,
+            context: RunContext::default(),
             took: Duration::ZERO,
             end,
             more: false,
@@ -186,9 +202,7 @@ impl TickResult {
             effects: 0,
             reclaimed: Reclaimed::default(),
             advanced: false,
-            cpu: Duration::ZERO,
             usage: Usage::default(),
-            peak_memory: 0,
             counters: BTreeMap::new(),
             gauges: BTreeMap::new(),
             noted: TickRecord::default(),
@@ -223,8 +237,8 @@ impl TickResult {
         span.record("outcome", self.end.outcome.as_str());
         span.record("says", self.end.text.as_str());
         // Trace collectors have no unsigned type and would receive strings.
-        span.record("cpu_us", self.cpu.as_micros() as i64);
-        span.record("peak_memory", self.peak_memory as i64);
+        span.record("cpu_us", self.usage.cpu.as_micros() as i64);
+        span.record("peak_memory", self.usage.peak_memory as i64);
         span.record("commands", self.usage.commands as i64);
         span.record("storage_operations", self.usage.storage_operations as i64);
         if self.end.failure.is_some() {
@@ -245,7 +259,7 @@ impl TickResult {
             || self.noted.sql_warnings > 0
             || self.end.failure.is_some()
             || self.end.wait.is_some()
-            || !self.asked.is_empty()
+            || !self.context.asked.is_empty()
     }
 }
 
@@ -371,39 +385,51 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
             format!("lines dropped because the tick exceeded its log-bytes limit: {dropped}");
         notes.line(clock.unix().0, "warn", &text);
     }
-    let mut ticked = TickResult {
+    let noted = notes.take();
+    let (end, items) = reported(&tick.end, end, &noted);
+    let mut counters = tick.metrics.counters;
+    if tick.metrics.dropped > 0 {
+        counters.insert("aedile_dropped".to_owned(), tick.metrics.dropped);
+    }
+    TickResult {
+        started,
         now: Some(now),
+        context: RunContext::default(),
+        took: clock.boot().since(began),
+        more: end.outcome == RunOutcome::More,
+        end,
         was_stopped: stop.is_cancelled(),
+        done: items.done,
+        failed: items.failed,
         effects: effects.load(Ordering::Relaxed),
         reclaimed: guards.ledger.take_tick(name),
         advanced: advanced.load(Ordering::Relaxed),
-        cpu: tick.usage.cpu,
         usage: tick.usage,
-        peak_memory: tick.usage.peak_memory,
-        counters: tick.metrics.counters,
+        counters,
         gauges: tick.metrics.gauges,
-        noted: notes.take(),
-        took: clock.boot().since(began),
-        ..TickResult::with_outcome(started, end)
-    };
-    if tick.metrics.dropped > 0 {
-        ticked
-            .counters
-            .insert("aedile_dropped".to_owned(), tick.metrics.dropped);
+        noted,
     }
-    if let TickEnd::Done(report) | TickEnd::More(report) = &tick.end
-        && (ticked.end.outcome.is_success() || ticked.end.is_pause())
-    {
-        ticked.done = report.done;
-        ticked.failed = report.failed;
-        ticked.more = ticked.end.outcome == RunOutcome::More;
-    }
+}
+
+/// The outcome and the items that count, given how the plugin has ended and how the host has `settled` that.
+fn reported(end: &TickEnd, settled: TickOutcome, noted: &TickRecord) -> (TickOutcome, Items) {
     // As a failed item it causes no backoff, so the next interval tries again.
-    if let (Some(reason), RunOutcome::Done) = (&ticked.noted.failed_backup, ticked.end.outcome) {
-        (ticked.done, ticked.failed) = (0, 1);
-        ticked.end.text.clone_from(reason);
+    if let (Some(reason), RunOutcome::Done) = (&noted.failed_backup, settled.outcome) {
+        let text = reason.clone();
+        return (
+            TickOutcome { text, ..settled },
+            Items { done: 0, failed: 1 },
+        );
     }
-    ticked
+    match end {
+        TickEnd::Done(report) | TickEnd::More(report)
+            if settled.outcome.is_success() || settled.is_pause() =>
+        {
+            let (done, failed) = (report.done, report.failed);
+            (settled, Items { done, failed })
+        }
+        _ => (settled, Items::default()),
+    }
 }
 
 /// Records the module's state version before the module can write state of that version.

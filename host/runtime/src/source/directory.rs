@@ -24,6 +24,7 @@ use super::load::{GrantSource, LoadedPlugin, load};
 use super::{Problem, SettingsFile};
 use crate::control::stand_in::{Behaviour, NO_STAND_IN};
 use crate::model::error::chain;
+use crate::model::origin::Origin;
 use crate::model::run_limits::RunLimits;
 use crate::model::spec::JobSpec;
 
@@ -147,7 +148,7 @@ impl Directory {
             Ok(found) => found,
             Err(error) => {
                 let problem = Problem {
-                    origin: self.path.display().to_string(),
+                    origin: Origin::of_path(&self.path),
                     plugin: None,
                     text: format!("the plugin directory cannot be read: {error}"),
                     keeps_running: self.files.values().any(|file| file.loaded.is_some()),
@@ -285,7 +286,7 @@ impl Directory {
                     )
                 };
                 problems.push(Problem {
-                    origin: path.display().to_string(),
+                    origin: Origin::of_path(path),
                     plugin: Some(name.clone()),
                     text,
                     keeps_running: false,
@@ -396,7 +397,7 @@ impl File {
                 };
                 tracing::warn!(file = %path.display(), keeps_running, reason = %text, "plugin {verdict}");
                 self.problem = Some(Problem {
-                    origin: path.display().to_string(),
+                    origin: Origin::of_path(path),
                     plugin,
                     // Every heartbeat repeats it.
                     text: shorten(&text).into_owned(),
@@ -444,7 +445,7 @@ async fn ready(
         .check(&bytes, signature.as_deref())
         .map_err(|error| refused(LoadFailure::refusal(chain(&error))))?;
     check_deployable(&bytes).map_err(|reason| refused(LoadFailure::refusal(reason.to_owned())))?;
-    let origin = path.display().to_string();
+    let origin = Origin::of_path(path);
     let set = settings.clone();
     let grant_source = GrantSource::Settings;
     load(engine, bytes.into(), set, grant_source, origin)

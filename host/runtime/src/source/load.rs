@@ -14,6 +14,7 @@ use crate::control::settings::{check_declared_lease, check_scope, grant_argument
 use crate::control::stand_in::Behaviour;
 use crate::model::error::chain;
 use crate::model::options::Builtin;
+use crate::model::origin::Origin;
 use crate::model::schedule::Interval;
 use crate::model::spec::JobSpec;
 use crate::model::timetable::{Cron, Timetable};
@@ -36,8 +37,8 @@ pub(crate) struct LoadedPlugin {
     /// The configuration as JSON text.
     pub(crate) config: String,
     pub(crate) timetable: Timetable,
-    /// Where the module came from, for display.
-    pub(crate) origin: String,
+    /// Where the module came from.
+    pub(crate) origin: Origin,
     /// Whether its module is part of this binary.
     pub(crate) is_builtin: bool,
     /// `None` for a plugin file or an unchanged built-in plugin.
@@ -159,7 +160,7 @@ async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedPlu
     } else {
         None
     };
-    let origin = "built-in".to_owned();
+    let origin = Origin::Builtin(None);
     let mut loaded = load(engine, bytes, settings, GrantSource::Builtin, origin).await?;
     Arc::make_mut(&mut loaded).is_builtin = true;
     Ok(loaded)
@@ -171,7 +172,7 @@ pub(crate) async fn load(
     bytes: Arc<[u8]>,
     mut settings: JobSpec,
     grant_source: GrantSource,
-    origin: String,
+    origin: Origin,
 ) -> Result<Arc<LoadedPlugin>, LoadFailure> {
     if grant_source == GrantSource::Builtin && !settings.enabled {
         // Most are never enabled, and compiling them would dominate startup.
@@ -232,7 +233,7 @@ pub(crate) async fn load(
 pub(crate) async fn ready(
     plugin: Plugin,
     settings: JobSpec,
-    origin: String,
+    origin: Origin,
     revision: Option<u64>,
 ) -> Result<LoadedPlugin, LoadFailure> {
     if settings.lease.is_some() {

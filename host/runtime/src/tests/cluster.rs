@@ -14,6 +14,7 @@ use aedile_tests_support::guests::new_engine;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
+use crate::model::origin::Origin;
 use crate::plan::plan_pass;
 use crate::source::{GrantSource, LoadedPlugin, load};
 use crate::{
@@ -283,7 +284,7 @@ pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<Loa
         module.into(),
         settings,
         GrantSource::Builtin,
-        "a test".to_owned(),
+        Origin::Other("a test".to_owned()),
     )
     .await
     .expect("it loads")

@@ -50,7 +50,7 @@ fn problem(status: &Status, file: &str, text: &str) -> bool {
     status
         .problems
         .iter()
-        .any(|problem| problem.origin.ends_with(file) && problem.text.contains(text))
+        .any(|problem| problem.origin.to_string().ends_with(file) && problem.text.contains(text))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,6 +16,7 @@ use crate::backend::Live;
 use crate::guard::picomq::testing::{EPOCH, NODE, World};
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
+use crate::model::origin::Origin;
 use crate::scheduler::{LeaderIdentity, tick};
 use crate::source::{GrantSource, PluginSet, load};
 use crate::tasks::TermTasks;
@@ -40,13 +41,7 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         ..JobSpec::default()
     };
     let module = aedile_builtins::RETENTION.into();
-    let loaded = load(
-        engine,
-        module,
-        settings,
-        GrantSource::Builtin,
-        String::new(),
-    );
+    let loaded = load(engine, module, settings, GrantSource::Builtin, Origin::None);
     let loaded = loaded.await.expect("it loads");
 
     let cluster = Cluster::with(&world.commands).await;

@@ -52,7 +52,7 @@ pub struct Measured {
     /// Time to compile the module, in milliseconds.
     pub load_ms: f64,
     /// The outcome of the first tick.
-    pub outcome: String,
+    pub outcome: RunOutcome,
     /// The first tick's summary or error message.
     pub text: String,
     /// The invented answers on which that summary rests. With any, it is no result.
@@ -76,7 +76,7 @@ pub struct Measured {
 impl Measured {
     /// Whether its tick failed.
     pub fn failed(&self) -> bool {
-        !RunOutcome::parse(&self.outcome).is_success()
+        !self.outcome.is_success()
     }
 }
 
@@ -128,7 +128,7 @@ async fn measure_runs(
     for run in 0..runs.max(1) {
         let (ticked, boundary, answers) = once(&runner, run > 0).await;
         if run == 0 {
-            measured.outcome = ticked.end.outcome.to_string();
+            measured.outcome = ticked.end.outcome;
             measured.text = ticked.end.text.clone();
             if ticked.end.failure.is_none() {
                 measured.unseen = answers.unseen(runner.loaded.is_builtin);
@@ -136,8 +136,8 @@ async fn measure_runs(
             measured.boundary = boundary;
             not_exercised = answers.not_exercised(measured.failed().then_some(&measured.text));
         }
-        peak = peak.max(ticked.peak_memory);
-        cpu.push(ticked.cpu);
+        peak = peak.max(ticked.usage.peak_memory);
+        cpu.push(ticked.usage.cpu);
         wall.push(ticked.took);
     }
     cpu.sort_unstable();

@@ -38,6 +38,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::not_exercised::DataSource;
 use crate::model::orphan::OrphanOptions;
+use crate::model::outcome::RunOutcome;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
 use crate::model::spec::JobSpec;
@@ -95,7 +96,7 @@ pub enum TrialError {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrialTick {
     /// The tick's outcome.
-    pub outcome: String,
+    pub outcome: RunOutcome,
     /// The plugin's summary or the error message.
     pub text: String,
     /// Whether the plugin requested another tick immediately.

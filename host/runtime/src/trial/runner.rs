@@ -26,6 +26,7 @@ use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::host::sql::tally::STATEMENT;
 use crate::model::entropy::{Entropy, tick_seed};
 use crate::model::not_exercised::DataSource;
+use crate::model::origin::Origin;
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
 use crate::source::{GrantSource, LoadedPlugin, load};
@@ -125,7 +126,7 @@ impl<'a> Runner<'a> {
             subject.bytes.clone(),
             subject.settings.clone(),
             granting,
-            "trial".to_owned(),
+            Origin::Other("trial".to_owned()),
         )
         .await
         .map_err(|error| TrialError::Unfit(error.text))?;
@@ -537,7 +538,7 @@ fn compare_runs(baseline: &RunResult, other: &RunResult) -> Option<String> {
 
 fn tick_report((ticked, unseen): &(TickResult, Vec<DataSource>)) -> TrialTick {
     TrialTick {
-        outcome: ticked.end.outcome.to_string(),
+        outcome: ticked.end.outcome,
         text: ticked.end.text.clone(),
         more: ticked.more,
         done: ticked.done,

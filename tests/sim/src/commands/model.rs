@@ -394,7 +394,7 @@ impl Model {
                 PluginState::Running => PluginState::Waiting,
                 state => state,
             };
-            let outcome = status.last.as_ref().map(|last| last.outcome.clone());
+            let outcome = status.last.as_ref().map(|last| last.outcome);
             Some((state, status.revision, status.version.clone(), outcome))
         };
         let accounts: Vec<_> = accounts.iter().map(account).collect();

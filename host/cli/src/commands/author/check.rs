@@ -97,7 +97,9 @@ pub(crate) async fn check(config: &Config, file: &Path) -> anyhow::Result<Exit> 
             let result = match (excuse, &trial.failure) {
                 (Some(gap), _) => gap.to_string(),
                 (None, Some(failure)) => failure.clone(),
-                (None, None) => first.map_or("no tick ran", |tick| &tick.outcome).to_owned(),
+                (None, None) => first
+                    .map_or("no tick ran", |tick| tick.outcome.as_str())
+                    .to_owned(),
             };
             all.push(CheckResult {
                 what: "tick",

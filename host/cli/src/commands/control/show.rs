@@ -26,7 +26,8 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let name = check_name(name)?;
     let overview = commands::read_overview(config).await?;
     let (view, now) = (&overview.view, overview.now);
-    let in_cluster = overview.plugin(name);
+    let status = overview.jobs.get(name);
+    let in_cluster = status.report.as_ref();
     let on_probation = in_cluster.is_some_and(|running| running.is_on_probation(&view.state));
     let state_version = state_version(&view.state, name);
     let membership = Membership::of(&view.state, name);
@@ -49,11 +50,7 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&overview.nodes, now)
         .filter_map(|record| Some((record, Heartbeat::of(record).plugin(name)?.clone())))
         .collect();
-    if newest.is_none()
-        && defaults.is_none()
-        && on_nodes.is_empty()
-        && overview.health(name).is_none()
-    {
+    if newest.is_none() && defaults.is_none() && on_nodes.is_empty() && status.health.is_none() {
         return Err(refused(format!(
             "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
         )));
@@ -73,7 +70,7 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
             "local_settings": local,
             "nodes": on_nodes,
             "cluster": in_cluster,
-            "health": overview.health(name),
+            "health": status.health,
             "held": held,
             "on_probation": on_probation,
             "state_version": state_version,
@@ -89,7 +86,7 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
         if state_version > 0 {
             output::line(&format!("state     version {state_version}"));
         }
-        if let Some(job) = overview.health(name) {
+        if let Some(job) = &status.health {
             commands::health::print_fields(job, now);
         }
         if let Some(run) = &held {

@@ -353,9 +353,9 @@ fn undoes(rollback: &Record, change: &Record) -> bool {
 }
 
 /// The error of the changed version in a node's plugin status.
-fn failure<'a>(node: &Heartbeat, plugin: &'a PluginStatus, subject: Subject) -> Option<&'a str> {
+fn failure(plugin: &PluginStatus, subject: Subject) -> Option<&str> {
     let error = plugin.error.as_deref()?;
-    let is_canary_error = node.canary_error(&plugin.name) == Some(error);
+    let is_canary_error = plugin.canary_error.as_deref() == Some(error);
     let concerns_change = match (&plugin.wanted.as_ref()?.state, subject) {
         (_, Subject::Live(_)) => !is_canary_error,
         (WantedState::Running, _) => true,
@@ -506,12 +506,12 @@ fn assess(course: &Course, report: &Report, poll: &Poll<'_>) -> (Rollout, bool) 
         match (&progress, &verdict, plugin) {
             (Progress::Waiting(_), ..) => pending = true,
             (Progress::Done(_), Verdict::Undecided, Some(plugin)) if !report.only_withdraws() => {
-                let error = failure(heartbeat, plugin, Subject::of(report));
+                let error = failure(plugin, Subject::of(report));
                 if let Some(error) = error {
                     verdict = Verdict::Failing(explain_failure(report, course, node, error));
                 }
                 let is_held = course.is_held && (error.is_some() || stored_failure.is_some());
-                pending |= if is_held || heartbeat.is_paused(&report.plugin) {
+                pending |= if is_held || plugin.is_paused() {
                     false
                 } else if let Some(last) = given_up {
                     poll.awaits_rollback(last, plugin)

@@ -4,7 +4,7 @@ use aedile_log::Log;
 use aedile_log::LogError;
 use aedile_runtime::admission::{Refusal, RefusalKind};
 use aedile_runtime::archive::is_pending;
-use aedile_runtime::control::{ClusterPlugin, cluster_plugins};
+use aedile_runtime::control::{ClusterPlugin, Heartbeats};
 use aedile_runtime::scheduler::BACKUP_GRANT;
 use aedile_runtime::{PluginState, control};
 use aedile_state::{Mode, State};
@@ -108,7 +108,7 @@ pub(crate) async fn notice(cluster: &Cluster, log: &Log, effect: Effect) -> Opti
         let reported = heartbeats(reader).await.ok();
         let plugins = reported
             .as_ref()
-            .map(|(nodes, leases, now)| cluster_plugins(None, nodes, leases, *now));
+            .map(|(nodes, leases, now)| Heartbeats::stored(nodes, leases, *now).reports());
         let (nodes, leases, now) = reported.unwrap_or_default();
         let refusal = known_refusal(reader, state, (&nodes, &leases, now), Some(cluster)).await;
         Ok::<_, LogError>((refusal, plugins))

@@ -12,7 +12,7 @@ use serde::Deserialize as _;
 use super::due::{last_recorded_run, next_cron_time};
 use super::facts::{AfterTick, Attempt, Event, Facts, RunResult, Tick};
 use super::{Job, JobHealth, assess};
-use crate::control::cluster_plugins::ClusterPlugin;
+use crate::control::job_status::ClusterPlugin;
 use crate::control::lost_commits::current_wait;
 use crate::control::requested::queue;
 use crate::control::unsettled::UnsettledRun;
@@ -59,7 +59,7 @@ impl KnownFacts {
     }
 
     /// The health of all jobs at `now`, by name. `plugins` are those of the running `nodes`.
-    pub fn assess(
+    pub(crate) fn assess(
         &self,
         state: &State,
         nodes: &[NodeRecord],
@@ -87,7 +87,7 @@ impl KnownFacts {
             // The origin is the file, or its unreadable directory.
             if let Some(problem) = problems
                 .iter()
-                .find(|problem| file.starts_with(&problem.origin))
+                .find(|problem| file.starts_with(problem.origin.to_string()))
             {
                 found.entry(name.clone()).or_default().load_error = Some(problem.text.clone());
             }
@@ -248,8 +248,8 @@ impl Facts {
     fn follow_heartbeat(&mut self, leader: &ClusterPlugin) {
         let status = &leader.status;
         if let Some(last) = status.last.as_ref().filter(|last| Some(last.started) > self.active_at)
-            && let Some(result) = RunResult::of_outcome(&last.outcome, last.started, last.took_ms)
-            && leader.input_tick != Some(last.started)
+            && let Some(result) = RunResult::of_outcome(last.outcome.as_str(), last.started, last.took_ms)
+            && !last.is_outside_health
             // A leader of 0.1.5 does not report inputs, but they leave the count alone.
             && result.succeeded == (status.failures == 0)
         {

@@ -9,7 +9,7 @@ use aedile_state::State;
 use super::history::Outcomes;
 use super::queue::{self, OUTCOME, Pending};
 use super::{RequestedRun, RunState, finish, plugin_of};
-use crate::control::cluster_plugins::cluster_plugins;
+use crate::control::job_status::Heartbeats;
 use crate::control::waiting;
 use crate::model::status::{LeaseStatus, lease_statuses};
 
@@ -111,7 +111,7 @@ impl Tables<'_> {
             Self::Reader(reader) => (reader.database_now().await?, reader.nodes().await?),
         };
         let leases = self.leases().await?;
-        let plugins = cluster_plugins(None, &nodes, &leases, now.0);
+        let plugins = Heartbeats::stored(&nodes, &leases, now.0).reports();
         let mut first_in_queue = BTreeMap::new();
         for run in runs.iter_mut().filter(|run| waits(run)) {
             let first = first_in_queue

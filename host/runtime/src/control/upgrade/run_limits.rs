@@ -22,7 +22,8 @@ pub(in crate::control) fn inherited(state: &State, name: &str, heir: &Revision) 
 }
 
 /// Whether a newer release may have written before revision `number`. That is rare, and this spares
-/// every other read the search.
+/// every other read the search. It does not parse, because it looks at every earlier revision; a false
+/// match only costs the search.
 fn may_inherit(state: &State, name: &str, number: u64) -> bool {
     let earlier = (first_number(state, name)..number).rev().take(DEPTH);
     earlier

@@ -154,11 +154,11 @@ impl RecordedSchedule {
         let event = event(ticked, max_delay);
         if let Some(mut run) = self.run.take_if(|run| includes(run, ticked)) {
             run.identity.scheduled_at = run.identity.scheduled_at.or(ticked.now.map(|now| now.0));
-            if !run.is_read && ticked.id_use != IdUse::Unread {
-                self.note_reading(&mut run, loaded, ticked.id_use);
+            if !run.is_read && ticked.context.id_use != IdUse::Unread {
+                self.note_reading(&mut run, loaded, ticked.context.id_use);
             }
             run.may_have_committed |= ticked.noted.may_have_committed();
-            if ticked.trigger == Some(RunTrigger::Schedule) {
+            if ticked.context.trigger == Some(RunTrigger::Schedule) {
                 let start = started.unwrap_or(self.time_at(self.boot()));
                 let ended = later(start, ticked.took);
                 run.last_tick = Some(last_tick(loaded, start));
@@ -189,7 +189,10 @@ impl RecordedSchedule {
             });
             let last = started.filter(|_| is_worth_recording);
             if !ticked.items().all_failed() {
-                let (state, run) = (&self.guards.backend.latest().state, ticked.run.as_ref());
+                let (state, run) = (
+                    &self.guards.backend.latest().state,
+                    ticked.context.run.as_ref(),
+                );
                 let settled = run.and_then(|run| unsettled::settle(state, loaded.name(), &run.id));
                 self.unsaved.extend(settled);
             } else if ticked.noted.has_unknown_commit {
@@ -218,12 +221,13 @@ impl RecordedSchedule {
         let is_only_doubt = || {
             let state = &self.guards.backend.latest().state;
             UnsettledRun::at_risk_of_repeat(state, loaded.name()).is_none_or(|failed| {
-                (ticked.run.as_ref()).is_some_and(|run| run.id == failed.run_id)
+                (ticked.context.run.as_ref()).is_some_and(|run| run.id == failed.run_id)
             })
         };
         ticked.status() == TickStatus::Finished
-            && !ticked.had_input
-            && (!ticked.is_retry || (loaded.timetable.interval().is_none() && is_only_doubt()))
+            && !ticked.context.had_input
+            && (!ticked.context.is_retry
+                || (loaded.timetable.interval().is_none() && is_only_doubt()))
     }
 
     /// Notes the last tick of a run that has ended. An interval that is set later counts from it,
@@ -330,7 +334,7 @@ fn needs_own_id(run: &OpenRun) -> bool {
 }
 
 fn includes(run: &OpenRun, ticked: &TickResult) -> bool {
-    (ticked.run.as_ref()).is_some_and(|own| own.id == run.identity.id)
+    (ticked.context.run.as_ref()).is_some_and(|own| own.id == run.identity.id)
 }
 
 fn last_tick(loaded: &LoadedPlugin, started: UnixMillis) -> LastTick {

@@ -48,7 +48,7 @@ impl Runner {
     ) -> Option<String> {
         let view = self.leader.tasks.guards.backend.latest();
         let run = self.pass.as_mut()?;
-        if ticked.run.as_ref() != Some(&run.identity) || !is_recorded(loaded, &view) {
+        if ticked.context.run.as_ref() != Some(&run.identity) || !is_recorded(loaded, &view) {
             return None;
         }
         run.may_have_committed |= ticked.noted.may_have_committed();

@@ -13,6 +13,7 @@ use crate::control::rollback::AUTOMATIC_AUTHOR;
 use crate::control::stand_in::NO_STAND_IN;
 use crate::control::versions::{Versions, recent};
 use crate::control::{self, Action, Record, grant_command, revision_key};
+use crate::model::origin::Origin;
 use crate::model::report::Problem;
 use crate::model::spec::JobSpec;
 use crate::model::status::{RolledBack, Wanted, WantedState};
@@ -421,7 +422,7 @@ impl Deployment {
             _ => return None,
         };
         Some(Problem {
-            origin: format!("revision {}", entry.number),
+            origin: Origin::Revision(entry.number),
             plugin: Some(name.to_owned()),
             text,
             keeps_running: self

@@ -14,6 +14,7 @@ use crate::control::instance::module_of;
 use crate::control::standalone::is_standalone_default;
 use crate::control::{ModuleRef, Record, missing_grants};
 use crate::model::options::Builtin;
+use crate::model::origin::Origin;
 use crate::model::spec::JobSpec;
 use crate::source::failure::{LoadFailure, Persistence};
 use crate::source::load::{LoadedPlugin, ready};
@@ -156,8 +157,8 @@ impl RevisionLoader {
             _ => record.checked_spec().map_err(refused)?,
         };
         let origin = match record.module {
-            ModuleRef::Embedded => format!("built-in, revision {number}"),
-            ModuleRef::Stored(_) => format!("revision {number}"),
+            ModuleRef::Embedded => Origin::Builtin(Some(*number)),
+            ModuleRef::Stored(_) => Origin::Revision(*number),
         };
         let (plugin, shared) = match (claim, self.builtins.get(name)) {
             (None, Some(builtin)) => (preloaded(builtin, job).await?, None),
