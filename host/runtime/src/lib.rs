@@ -98,7 +98,7 @@ pub use model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader}
 pub use model::join_clauses;
 pub use model::keyed_writes::RECENT_ENTRIES;
 pub use model::not_exercised::{PREPARED_WRITES, shown_result};
-pub use model::options::{Builtin, Retries, RuntimeOptions};
+pub use model::options::{Builtin, GcOptions, Quotas, Retries, RuntimeOptions};
 pub use model::origin::Origin;
 pub use model::outcome::RunOutcome;
 pub use model::reclaimed::{Reclaimed, ReclaimedTotals, WithReclaimed};

@@ -61,7 +61,7 @@ pub(crate) async fn sweep(
 ) -> anyhow::Result<usize> {
     let mut options = RuntimeOptions::default();
     if deletes {
-        (options.orphans.grace, options.orphans.breaker_percent) = (Duration::ZERO, 100);
+        (options.gc.orphans.grace, options.gc.orphans.breaker_percent) = (Duration::ZERO, 100);
     }
     let module = Module::load(clock).await?;
     let ticks = module

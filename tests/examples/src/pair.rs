@@ -44,22 +44,28 @@ pub struct Pair {
 
 impl Pair {
     /// Starts nodes on the database `url` and `dir/objects`, with the plugins in `dir`.
-    pub async fn start(url: &str, dir: &Path, services: impl Fn() -> Services) -> Self {
+    pub async fn start(
+        url: &str,
+        dir: &Path,
+        configure: impl Fn(&mut RuntimeOptions, &mut Services),
+    ) -> Self {
         let storage = format!("-2@file://{}/objects", dir.display());
         let operator = Operator::at(url, &storage).await;
         let mut nodes = BTreeMap::new();
         for name in ["a", "b"] {
-            let options = RuntimeOptions {
+            let mut options = RuntimeOptions {
                 node: name.to_owned(),
                 plugin_dir: Some(dir.to_owned()),
                 ..RuntimeOptions::default()
             };
+            let mut services = Services::default();
+            configure(&mut options, &mut services);
             let executor = Builder::new_multi_thread()
                 .worker_threads(2)
                 .enable_all()
                 .build();
             let executor = executor.expect("an executor");
-            let start = start(options, url.to_owned(), storage.clone(), services());
+            let start = start(options, url.to_owned(), storage.clone(), services);
             let node = Node {
                 _handle: executor.spawn(start).await.expect("the node starts"),
                 executor: Some(executor),

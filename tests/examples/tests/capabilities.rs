@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_ops::follow::{Event, Follower};
 use aedile_ops::runs::RunFeed;
-use aedile_runtime::{PicomqApi, Services};
+use aedile_runtime::{PicomqApi, RuntimeOptions};
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_examples::{Language, Pair, build, engine};
 use aedile_tests_support::databases::Kind;
@@ -50,13 +50,8 @@ async fn cluster(dialect: Dialect) -> Picomq {
     pico
 }
 
-async fn start(pico: &Picomq, configure: impl Fn(&mut Services)) -> Pair {
-    let services = || {
-        let mut services = Services::default();
-        configure(&mut services);
-        services
-    };
-    let pair = Pair::start(&pico.url(), pico.dir(), services).await;
+async fn start(pico: &Picomq, configure: impl Fn(&mut RuntimeOptions)) -> Pair {
+    let pair = Pair::start(&pico.url(), pico.dir(), |options, _| configure(options)).await;
     pair.wait_for_plugin(NAME).await;
     pair
 }
@@ -254,7 +249,7 @@ async fn a_conditional_delete_of_several_partitions_sends_no_seal() {
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_composed_within_a_quota_that_survives_a_failover() {
     let pico = cluster(Dialect::Base).await;
-    let mut pair = start(&pico, |services| services.file_bytes = Some(12)).await;
+    let mut pair = start(&pico, |options| options.quotas.file_bytes = Some(12)).await;
     let over = "`bucket.put` would bring the plugin's files to 13 bytes, above their quota of 12";
     for (input, expected) in [
         (json!({"put": ["a", "123"]}), "Ok(())"),

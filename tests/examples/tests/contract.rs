@@ -161,7 +161,7 @@ impl Guest {
     /// A revision that crashes is rolled back, with and without a canary.
     async fn check_rollback(&self) {
         let pico = Picomq::new(Kind::Sqlite, Dialect::Base, 1).await;
-        let pair = Pair::start(&pico.url(), pico.dir(), Services::default).await;
+        let pair = Pair::start(&pico.url(), pico.dir(), |_, _| {}).await;
         let module = Module {
             name: "contract".to_owned(),
             version: "0.1.0".to_owned(),

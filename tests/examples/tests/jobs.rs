@@ -105,7 +105,7 @@ async fn usage_report() {
     // The slash of the canonical name keeps a spreadsheet from evaluating it.
     let formula = row("/=1+1", 1, sizes[3]);
 
-    let mut pair = Pair::start(&pico.url(), pico.dir(), Services::default).await;
+    let mut pair = Pair::start(&pico.url(), pico.dir(), |_, _| {}).await;
     pair.wait_for_run("wrote 4 prefixes").await;
     let unnamed = row("(unnamed)", 1, sizes[4]);
     let logs = row("/logs", 2, sizes[0] + sizes[1]);
@@ -139,13 +139,11 @@ async fn backlog_webhook() {
         "{}",
     )
     .await;
-    let services = || {
-        let mut services = Services::default();
+    let services = |_: &mut _, services: &mut Services| {
         services
             .http
             .allow(&format!("backlog-webhook={origin}"))
             .unwrap();
-        services
     };
     let mut pair = Pair::start(&pico.url(), pico.dir(), services).await;
 
@@ -213,10 +211,8 @@ async fn stream_reaper() {
     )
     .await;
     let api = Api::start();
-    let services = || {
-        let mut services = Services::default();
+    let services = |_: &mut _, services: &mut Services| {
         services.picomq = Some(PicomqApi::new(&api.url(), Some("dummy-token")).unwrap());
-        services
     };
     let mut pair = Pair::start(&pico.url(), pico.dir(), services).await;
     let mut delete = async |name: &str| {
@@ -251,10 +247,8 @@ async fn stream_export() {
     )
     .await;
     let api = Api::start();
-    let services = || {
-        let mut services = Services::default();
+    let services = |_: &mut _, services: &mut Services| {
         services.picomq = Some(PicomqApi::new(&api.url(), Some("dummy-token")).unwrap());
-        services
     };
     let mut pair = Pair::start(&pico.url(), pico.dir(), services).await;
     pair.wait_for_plugin("stream-export").await;
@@ -366,7 +360,7 @@ async fn archive() {
         assert_eq!(inspect::files(&folder.join("objects")), originals.collect());
     };
 
-    let mut pair = Pair::start(&captured.meta_url(), captured.dir(), Services::default).await;
+    let mut pair = Pair::start(&captured.meta_url(), captured.dir(), |_, _| {}).await;
     let log = pair.operator.log().clone();
     log.propose(vec![name("/audit/a", 0), name("/auditor", 3)])
         .await
@@ -385,6 +379,6 @@ async fn archive_continues_past_a_missing_object() {
     let pico = cluster(&["/audit/a", "/audit/b", "/audit/c", "/other/a", "/other/b"]).await;
     let _compiled = install(pico.dir(), Language::C, "c-archive", &[], "{}").await;
     fs::remove_file(pico.path(0)).unwrap();
-    let pair = Pair::start(&pico.url(), pico.dir(), Services::default).await;
+    let pair = Pair::start(&pico.url(), pico.dir(), |_, _| {}).await;
     pair.wait_for_run("objects archived: 2, failed: 1").await;
 }

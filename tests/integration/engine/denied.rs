@@ -7,7 +7,7 @@ use aedile_clock::{SharedClock, SystemClock};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_log::View;
 use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{JobSpec, OrphanOptions};
+use aedile_runtime::{JobSpec, RuntimeOptions};
 use aedile_state::{Command, State};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{Import, engine, imports, module};
@@ -90,8 +90,7 @@ fn fixture(state: State) -> Fixture {
             engine: Arc::new(engine().clone()),
             view: View { index: 1, state },
             store: Store::open(&uri, StoreOptions::default(), clock.clone()).expect("a store"),
-            confirm_empty_store: false,
-            orphans: OrphanOptions::default(),
+            options: RuntimeOptions::default(),
             clock,
         },
         _directory: directory,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::View;
 use aedile_runtime::trial::{Subject, TestEnvironment, Trial, TrialTick};
-use aedile_runtime::{JobSpec, OrphanOptions};
+use aedile_runtime::{JobSpec, RuntimeOptions};
 use aedile_state::State;
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::catalog::inconsistent::{contradicted, fill};
@@ -32,8 +32,7 @@ async fn tried(name: &str) -> Trial {
         engine: Arc::new(engine().clone()),
         view: View { index: 1, state },
         store: Store::open(&uri, StoreOptions::default(), clock.clone()).expect("a store"),
-        confirm_empty_store: false,
-        orphans: OrphanOptions::default(),
+        options: RuntimeOptions::default(),
         clock,
     };
     let subject = Subject {

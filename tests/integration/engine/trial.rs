@@ -11,7 +11,7 @@ use aedile_runtime::trial::TrialError;
 use aedile_runtime::trial::measure_scenario;
 use aedile_runtime::trial::test_scenario;
 use aedile_runtime::trial::{Stop, Subject, TestEnvironment, Trial};
-use aedile_runtime::{JobSpec, OrphanOptions};
+use aedile_runtime::{JobSpec, RuntimeOptions};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::{guest, module};
 use tempfile::TempDir;
@@ -62,8 +62,7 @@ fn fixture() -> Fixture {
             engine: Arc::new(engine.expect("an engine")),
             view: View::default(),
             store: store.expect("a store"),
-            confirm_empty_store: false,
-            orphans: OrphanOptions::default(),
+            options: RuntimeOptions::default(),
             clock,
         },
         _directory: directory,

@@ -11,6 +11,7 @@ use aedile_lease::simulation::server::route;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
 use aedile_log::{HealthRow, Log, LogOptions, NodeRecord, RunRecord, Verification};
+use aedile_runtime::GcOptions;
 use aedile_runtime::{
     Builtin, Observer, OrphanOptions, Parts, PicomqApi, Retries, Runtime, RuntimeOptions, Services,
 };
@@ -397,17 +398,22 @@ async fn start(
         node: config.name.clone(),
         builtins: builtins(plan),
         min_age: plan.min_age,
-        orphans: OrphanOptions {
-            grace: ORPHAN_GRACE,
-            ..OrphanOptions::default()
+        gc: GcOptions {
+            orphans: OrphanOptions {
+                grace: ORPHAN_GRACE,
+                ..OrphanOptions::default()
+            },
+            retries: Retries {
+                longest: Duration::from_secs(600),
+                ..Retries::default()
+            },
+            trash: Some(crate::plan::TRASH),
+            upload_grace: leftovers::GRACE,
+            version_grace: Some(leftovers::GRACE),
+            wal_version_grace: None,
         },
         seed: Some(config.seed),
         confirm_empty_store: config.confirm_empty_store,
-
-        retries: Retries {
-            longest: Duration::from_secs(600),
-            ..Retries::default()
-        },
         ..RuntimeOptions::default()
     };
     if port.shared.lock().journal.is_none() {
@@ -422,12 +428,9 @@ async fn start(
         store,
     };
     let mut services = Services::default();
-    services.trash = Some(crate::plan::TRASH);
-    services.upload_grace = Some(leftovers::GRACE);
-    services.version_grace = Some(leftovers::GRACE);
     if plan.setup.is_some() {
         options.reject_wait = Duration::from_secs(5);
-        services.standby = aedile_builtins::standby();
+        options.standby = aedile_builtins::standby();
         // A plugin's stream prefixes are checked only if an API is configured. It is never called.
         static API: LazyLock<PicomqApi> =
             LazyLock::new(|| PicomqApi::new("http://127.0.0.1:1", None).expect("a valid URL"));

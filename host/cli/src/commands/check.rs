@@ -57,6 +57,8 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.runtime = runtime_options(config).unwrap_or_else(|_| RuntimeOptions {
         contends: !config.switch(settings::NO_LEASE).unwrap_or(false),
         builtins: builtins::configured(config).unwrap_or_default(),
+        standby: config.standby(),
+        gc: config.gc().unwrap_or_default(),
         plugin_dir: config.plugin_dir().unwrap_or_default(),
         min_age: config.min_age().ok().flatten().unwrap_or_default(),
         ..RuntimeOptions::default()
@@ -123,7 +125,8 @@ fn configuration(config: &Config, findings: &mut Findings) {
         config.min_age().map(drop),
         config.services().map(drop),
         config.database_entries().map(drop),
-        config.orphans().map(drop),
+        config.gc().map(drop),
+        config.quotas().map(drop),
         config.admin().map(drop),
         config.collector().map(drop),
     ];

@@ -55,6 +55,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
         contends: !config.switch(settings::NO_LEASE)?,
         version: version::NUMBER.to_owned(),
         builtins: builtins::configured(config)?,
+        standby: config.standby(),
         plugin_dir: config.plugin_dir()?,
         trust: config.trust()?,
         stop_file: config.stop_file(),
@@ -63,7 +64,8 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
             .unwrap_or(defaults.roll_back_after),
         confirm_empty_store: config.switch(settings::CONFIRM_EMPTY_STORE)?,
         min_age: config.min_age()?.unwrap_or_default(),
-        orphans: config.orphans()?,
+        gc: config.gc()?,
+        quotas: config.quotas()?,
         heartbeat: config.heartbeat()?.unwrap_or(defaults.heartbeat),
         #[cfg(feature = "simulation")]
         seed: crate::simulation::process().map(|process| aedile_runtime::nonce(&process.clock())),
@@ -159,7 +161,7 @@ async fn serve(
     let json = config.switch(settings::JSON)?;
     let mut setup = node(config)?;
     setup.standalone = config.is_standalone()?;
-    setup.services.stop_progress = supervision.progress.clone();
+    setup.runtime.stop_progress = supervision.progress.clone();
     if until_idle && !setup.runtime.contends {
         let reason =
             "cannot be combined with --until-idle, because a pass needs the lease".to_owned();
@@ -172,7 +174,7 @@ async fn serve(
         }
         // An empty name is refused like any unknown one, instead of selecting every plugin.
         let names = names.split(',').map(|name| name.trim().to_owned());
-        setup.services.only_plugins = names.collect();
+        setup.runtime.only_jobs = names.collect();
     }
     // A single pass is too short to need a listener.
     let listener = match config.admin()? {

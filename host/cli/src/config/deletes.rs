@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use aedile_runtime::GcOptions;
 use aedile_runtime::OrphanOptions;
 
 use super::{Config, ConfigError};
@@ -35,6 +36,22 @@ impl Config {
             return Err(self.invalid(settings::MIN_AGE, reason));
         }
         Ok(age)
+    }
+
+    /// The options of PicoMQ's garbage collection, except for [`Config::min_age`].
+    pub(crate) fn gc(&self) -> Result<GcOptions, ConfigError> {
+        let defaults = GcOptions::default();
+        Ok(GcOptions {
+            orphans: self.orphans()?,
+            upload_grace: self
+                .grace(settings::UPLOAD_GRACE)?
+                .unwrap_or(defaults.upload_grace),
+            version_grace: self.grace(settings::VERSION_GRACE)?,
+            wal_version_grace: self.grace(settings::WAL_VERSION_GRACE)?,
+            // An explicit window, even of zero, replaces the trash.
+            trash: self.text(settings::MIN_AGE).map(|_| Duration::ZERO),
+            ..defaults
+        })
     }
 
     /// Options of the orphan sweep.

@@ -30,7 +30,7 @@ use std::time::Duration;
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{JobSpec, SecretAccess, Services};
+use aedile_runtime::{Builtin, JobSpec, Quotas, SecretAccess, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -338,37 +338,37 @@ impl Config {
         StoreOptions::default()
     }
 
-    fn append_bytes(&self) -> Result<Option<u64>, ConfigError> {
-        let parse = |text| match value::size(text)? {
-            ..0x10_0000 => Err(format!("`{text}` is too small: use at least 1MiB")),
-            bytes => Ok(bytes),
-        };
-        let parsed = self.text(settings::APPEND_BYTES).map(parse).transpose();
-        parsed.map_err(|reason| self.invalid(settings::APPEND_BYTES, reason))
+    /// What each job may store.
+    pub(crate) fn quotas(&self) -> Result<Quotas, ConfigError> {
+        let append_bytes = self
+            .text(settings::APPEND_BYTES)
+            .map(append_bytes)
+            .transpose();
+        let file_bytes = self.text(settings::FILE_BYTES).map(value::size).transpose();
+        Ok(Quotas {
+            append_bytes: append_bytes
+                .map_err(|reason| self.invalid(settings::APPEND_BYTES, reason))?,
+            file_bytes: file_bytes.map_err(|reason| self.invalid(settings::FILE_BYTES, reason))?,
+        })
+    }
+
+    /// The built-in modules that run by command, with their settings in the file.
+    pub(crate) fn standby(&self) -> Vec<Builtin> {
+        let mut standby = aedile_builtins::standby();
+        for builtin in &mut standby {
+            builtin.settings = self.plugin(&builtin.name);
+        }
+        standby
     }
 
     /// The outside services that the runtime uses, except for [`Config::databases`].
     pub(crate) fn services(&self) -> Result<Services, ConfigError> {
-        let mut services = Services::default();
-        services.standby = aedile_builtins::standby();
-        for builtin in &mut services.standby {
-            builtin.settings = self.plugin(&builtin.name);
-        }
-        services.upload_grace = self.grace(settings::UPLOAD_GRACE)?;
-        services.version_grace = self.grace(settings::VERSION_GRACE)?;
-        services.wal_version_grace = self.grace(settings::WAL_VERSION_GRACE)?;
-        // An explicit window, even of zero, replaces the trash.
-        if self.text(settings::MIN_AGE).is_some() {
-            services.trash = Some(Duration::ZERO);
-        }
-        services.append_bytes = self.append_bytes()?;
-        let file_bytes = self.text(settings::FILE_BYTES).map(value::size).transpose();
-        services.file_bytes =
-            file_bytes.map_err(|reason| self.invalid(settings::FILE_BYTES, reason))?;
-        services.picomq = self.picomq()?;
-        services.secrets = SecretAccess::new(self.secret_entries()?);
-        services.http = self.http()?;
-        Ok(services)
+        Ok(Services {
+            picomq: self.picomq()?,
+            secrets: SecretAccess::new(self.secret_entries()?),
+            http: self.http()?,
+            ..Services::default()
+        })
     }
 
     /// The node's name.
@@ -641,6 +641,13 @@ fn meant_variable(name: &str) -> Option<String> {
     tables::nearest_variable(name)
         .or_else(|| nearest(name, general).map(str::to_owned))
         .filter(|meant| meant != name)
+}
+
+fn append_bytes(text: &str) -> Result<u64, String> {
+    match value::size(text)? {
+        ..0x10_0000 => Err(format!("`{text}` is too small: use at least 1MiB")),
+        bytes => Ok(bytes),
+    }
 }
 
 #[cfg(test)]

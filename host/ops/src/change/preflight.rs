@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aedile_engine::Grant;
 use aedile_log::{Log, Reader, View};
+use aedile_runtime::GcOptions;
 use aedile_runtime::control::{ProposedConfigs, Record, grant_command, missing_grants};
 use aedile_runtime::plan::{Preflight, PreflightCause, PreflightParts, preflight_with};
 use aedile_runtime::{Candidate, PreflightError, RuntimeOptions, Services};
@@ -38,8 +39,6 @@ pub(crate) struct Preflights<'a> {
     log: &'a Log,
     cause: PreflightCause,
     reader: Arc<Reader>,
-    /// What the command deploys together with the job that is tried.
-    pub(crate) proposed: Arc<ProposedConfigs>,
 }
 
 /// [`Preflights::run`] for a command that changes one plugin.
@@ -66,7 +65,6 @@ impl<'a> Preflights<'a> {
             log,
             cause,
             reader: Arc::new(cluster.following_reader().await?),
-            proposed: Arc::default(),
         })
     }
 
@@ -105,7 +103,11 @@ impl<'a> Preflights<'a> {
             settings: check_manifest(name, &module.inspection, record, workers).await?,
         };
         let options = RuntimeOptions {
-            orphans: cluster.orphans,
+            gc: GcOptions {
+                orphans: cluster.orphans,
+                ..GcOptions::default()
+            },
+            standby: aedile_builtins::standby(),
             ..RuntimeOptions::default()
         };
         let parts = PreflightParts::new(
@@ -115,14 +117,20 @@ impl<'a> Preflights<'a> {
             View::clone(&self.log.view()),
             upload.store.clone(),
         );
-        let mut services = Services::default();
-        services.picomq.clone_from(&cluster.picomq);
-        services.databases.clone_from(&cluster.databases);
-        services.http.clone_from(&cluster.http);
-        services.secrets.clone_from(&cluster.secrets);
-        services.standby = aedile_builtins::standby();
-        services.proposed_configs.clone_from(&self.proposed);
-        let tried = preflight_with(candidate, Some(name), &options, parts, services, self.cause);
+        let services = Services {
+            picomq: cluster.picomq.clone(),
+            databases: cluster.databases.clone(),
+            http: cluster.http.clone(),
+            secrets: cluster.secrets.clone(),
+        };
+        let tried = preflight_with(
+            candidate,
+            Some(name),
+            &options,
+            parts,
+            services,
+            self.cause.clone(),
+        );
         Box::pin(tried).await.map_err(|error| match error {
             PreflightError::Runtime(error) => error.into(),
             error => Error::refused(&format!("`{name}`"))(error),

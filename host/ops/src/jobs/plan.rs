@@ -128,8 +128,8 @@ impl JobsPlan {
         let cluster = connection.cluster;
         let (store, log) = (cluster.store()?, connection.log().await?);
         let nodes = LiveNodes::read(log).await;
-        let mut preflights = Preflights::open(cluster, log, PreflightCause::JobsFile).await?;
-        preflights.proposed = proposed_configs(&log.view().state, file, options).into();
+        let proposed = proposed_configs(&log.view().state, file, options).into();
+        let preflights = Preflights::open(cluster, log, PreflightCause::JobsFile(proposed)).await?;
         let health = HealthTable::new(log.clone())
             .read(HealthRows::ChangedFrom(0))
             .await;

@@ -59,8 +59,6 @@ pub struct Node {
 impl Node {
     /// A node with the defaults of `aedile run`. `name` identifies it in leases and in the status.
     pub fn new(name: &str, url: MetaUrl, storage: StorageUri) -> Self {
-        let mut services = Services::default();
-        services.standby = aedile_builtins::standby();
         Self {
             lease: LeaseOptions::new(url.expose(), name),
             url,
@@ -69,11 +67,12 @@ impl Node {
             runtime: RuntimeOptions {
                 node: name.to_owned(),
                 builtins: aedile_builtins::defaults(),
+                standby: aedile_builtins::standby(),
                 ..RuntimeOptions::default()
             },
             engine: EngineOptions::default(),
             compile: Default::default(),
-            services,
+            services: Services::default(),
             log: LogOptions {
                 node: name.to_owned(),
                 ..LogOptions::default()
@@ -206,7 +205,7 @@ impl Node {
 
     async fn reviewed_view(&self, reader: &Reader) -> Result<View, Error> {
         let view = reader.view().await?;
-        let mut warnings = review::builtins(&self.runtime.builtins, &self.services, &view.state)?;
+        let mut warnings = review::builtins(&self.runtime, &self.services, &view.state)?;
         warnings.extend(DialectStatus::new(&view, None).restriction);
         let own = self.services.node_config(&self.runtime);
         warnings.extend(review::overrides(&view.state, &own));

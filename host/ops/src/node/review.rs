@@ -4,7 +4,7 @@ use aedile_engine::Manifest;
 use aedile_log::View;
 use aedile_runtime::compat::{DialectStatus, unenforced_holds};
 use aedile_runtime::control::{self, NodeConfig, Uncommitted};
-use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, Services, hold};
+use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, RuntimeOptions, Services, hold};
 use aedile_state::{Mode, PICOMQ_PREFIXES, Registry, State};
 use serde_json::Value;
 
@@ -63,7 +63,7 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
     }
     let own = node.services.node_config(&node.runtime);
     findings.0.extend(contents(state, &own).0);
-    match builtins(&node.runtime.builtins, &node.services, state) {
+    match builtins(&node.runtime, &node.services, state) {
         Ok(warnings) => warnings
             .iter()
             .for_each(|text| findings.warn("plugins", text, "")),
@@ -155,11 +155,11 @@ pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
 /// # Errors
 /// A rule would delete the keys of a released PicoMQ.
 pub fn builtins(
-    builtins: &[Builtin],
+    options: &RuntimeOptions,
     services: &Services,
     state: &State,
 ) -> Result<Vec<String>, Error> {
-    let builtins = in_force::builtins(builtins, &services.standby, state);
+    let builtins = in_force::builtins(&options.builtins, &options.standby, state);
     let route = match services.picomq {
         Some(_) => TrimRoute::Api,
         None => TrimRoute::Log,

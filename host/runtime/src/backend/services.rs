@@ -1,5 +1,6 @@
-//! A node's outside services, and further settings.
+//! A node's outside services.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +13,10 @@ use crate::backend::picomq::PicomqApi;
 use crate::control::archiving::ProposedConfigs;
 use crate::control::listings::Listings;
 use crate::control::{NodeConfig, builtin_record};
-use crate::model::options::{Builtin, RuntimeOptions};
-use crate::model::stop_progress::StopProgress;
+use crate::model::options::RuntimeOptions;
 use crate::model::trash::Delays;
 
-/// A node's optional outside services and further settings. The default has no service.
+/// A node's outside services. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Services {
     /// Where to send trims and deletes by name. Without it, trims are appended to the log: see
@@ -28,41 +28,34 @@ pub struct Services {
     pub databases: DatabaseAccess,
     /// The secrets that plugins may read.
     pub secrets: SecretAccess,
-    /// How old an incomplete multipart upload must be before it can be aborted. `None` means
-    /// 24 hours.
-    pub upload_grace: Option<Duration>,
-    /// How long a version must have been noncurrent before it can be purged. There is no
-    /// default: with `None`, nothing is purged.
-    pub version_grace: Option<Duration>,
-    /// The same for the write-ahead log objects that PicoMQ has deleted.
-    pub wal_version_grace: Option<Duration>,
-    /// The bytes that one plugin may append to the log in one tick, and on average in five
-    /// minutes. `None` means 64 MiB.
-    pub append_bytes: Option<u64>,
-    /// The total size that one plugin's files may have. `None` means 100 GiB for a plugin that can
-    /// compose files, and no limit for others.
-    pub file_bytes: Option<u64>,
-    /// How long the leaked parts of a deleted stream are kept if [`RuntimeOptions::min_age`] is
-    /// zero. `None` means 24 hours.
-    pub trash: Option<Duration>,
-    /// The plugins to which a single pass is limited. If there are none, it runs all.
-    pub only_plugins: Vec<String>,
+}
+
+/// What a preflight or a plugin test takes for granted, because it need not run on a node. The default
+/// assumes nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Assumptions {
+    /// The nodes' settings may be missing here, so an absent one is no error.
+    pub(crate) is_configured: bool,
+    /// A database that is not listed gives invented results.
+    pub(crate) has_databases: bool,
+    /// A secret that is not listed has a stand-in.
+    pub(crate) has_secrets: bool,
+    /// The caller shows the plugin's warnings, so that the log need not.
+    pub(crate) shows_warnings: bool,
     /// In the preflight of a jobs file, what its other jobs will have.
-    pub proposed_configs: Arc<ProposedConfigs>,
-    /// Lets a watchdog tell a slow stop from one that hangs.
-    pub stop_progress: StopProgress,
-    /// Set in dry runs that may lack the nodes' settings, where an absent one is no error.
-    pub(crate) assume_configured: bool,
-    /// Set in a dry run that has the plugin's [`Services::databases`] all the same.
-    pub(crate) knows_databases: bool,
-    /// The same for [`Services::secrets`].
-    pub(crate) knows_secrets: bool,
-    /// Set in a dry run whose caller shows the plugin's warnings, so that the log need not.
-    pub(crate) reports_warnings: bool,
-    /// Built-in modules that are loaded only for a revision that configures them or one of their
-    /// instances; their own settings are only compared with it. Such a revision has a `version`. One
-    /// without it depends on the node's configuration, so that a plugin disabled there stays stopped.
-    pub standby: Vec<Builtin>,
+    pub(crate) proposed_configs: Arc<ProposedConfigs>,
+}
+
+impl Assumptions {
+    /// Every setting that is missing here may exist on the nodes.
+    pub(crate) fn of_missing_settings() -> Self {
+        Self {
+            is_configured: true,
+            has_databases: true,
+            has_secrets: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// The consequence of trimming without [`Services::picomq`].
@@ -79,8 +72,9 @@ impl Services {
 
     /// The configuration of a node that has these services and options.
     pub fn node_config(&self, options: &RuntimeOptions) -> NodeConfig {
-        let time = |time: Duration| format!("{}ms", time.as_millis());
-        let orphans = options.orphans;
+        let gc = &options.gc;
+        let orphans = gc.orphans;
+        let api = self.picomq.as_ref();
         let values = [
             ("min-age", Some(time(options.min_age))),
             ("orphan-grace", Some(time(orphans.grace))),
@@ -92,41 +86,31 @@ impl Services {
                 "orphan-breaker-percent",
                 Some(orphans.breaker_percent.to_string()),
             ),
-            ("upload-grace", Some(time(self.upload_grace()))),
-            ("version-grace", self.version_grace.map(time)),
-            ("wal-version-grace", self.wal_version_grace.map(time)),
-            (
-                "picomq-url",
-                self.picomq.as_ref().map(|api| api.url().to_string()),
-            ),
+            ("upload-grace", Some(time(gc.upload_grace))),
+            ("version-grace", gc.version_grace.map(time)),
+            ("wal-version-grace", gc.wal_version_grace.map(time)),
+            ("picomq-url", api.map(|api| api.url().to_string())),
         ];
-        let record = |builtin: &Builtin, loaded: bool| {
-            let mut record = builtin_record(builtin.settings.clone(), Vec::new());
-            record.spec.enabled &= loaded;
-            let configured = loaded || !record.spec.config.is_empty();
-            configured.then(|| (builtin.name.clone(), Some(record)))
-        };
-        let standby = self
-            .standby
-            .iter()
-            .filter_map(|builtin| record(builtin, false));
-        let loaded = options
-            .builtins
-            .iter()
-            .filter_map(|builtin| record(builtin, true));
+        let mut plugins = BTreeMap::new();
+        for builtin in &options.standby {
+            if !builtin.settings.config.is_empty() {
+                let mut record = builtin_record(builtin.settings.clone(), Vec::new());
+                record.spec.enabled = false;
+                plugins.insert(builtin.name.clone(), Some(record));
+            }
+        }
+        for builtin in &options.builtins {
+            let record = builtin_record(builtin.settings.clone(), Vec::new());
+            plugins.insert(builtin.name.clone(), Some(record));
+        }
         NodeConfig {
             contends: options.contends,
             values: values.map(|(name, value)| (name.to_owned(), value)).into(),
-            has_trash: Delays::new(options.min_age, self.trash).trash > options.min_age,
-            plugins: standby.chain(loaded).collect(),
+            has_trash: Delays::new(options.min_age, gc.trash).trash > options.min_age,
+            plugins,
             listings: self.listings(),
             ..NodeConfig::default()
         }
-    }
-
-    /// Whether these bytes are one of the [built-in modules](Self::standby) that run by command.
-    pub(crate) fn is_standby(&self, module: &[u8]) -> bool {
-        self.standby.iter().any(|builtin| *builtin.bytes == *module)
     }
 
     pub(crate) fn listings(&self) -> Listings {
@@ -137,43 +121,11 @@ impl Services {
         )
     }
 
-    /// The default is far longer than the one hour for which PicoMQ reserves an object id.
-    pub(crate) fn upload_grace(&self) -> Duration {
-        self.upload_grace.unwrap_or(Duration::from_hours(24))
-    }
-
     pub(crate) fn outbound(&self, state: &State) -> Outbound {
         Outbound::new(&self.http, self.picomq.as_ref().map(PicomqApi::url), state)
     }
+}
 
-    /// These services for a preflight check or a plugin test, which need not run on a node.
-    pub(crate) fn assuming_configured(mut self) -> Self {
-        self.assume_configured = true;
-        self
-    }
-
-    /// Narrows that assumption to the lists which do not mention `plugin`.
-    pub(crate) fn trusting_lists_of(mut self, plugin: &str) -> Self {
-        self.knows_databases = !self.databases.names_for(plugin).is_empty();
-        self.knows_secrets = !self.secrets.listed_for(plugin).is_empty();
-        if !self
-            .http
-            .plugins()
-            .iter()
-            .any(|pattern| pattern.matches(plugin))
-        {
-            self.http = HttpAccess::default();
-        }
-        self
-    }
-
-    /// Whether a dry run invents the results of a database that is not listed.
-    pub(crate) fn assumes_databases(&self) -> bool {
-        self.assume_configured && !self.knows_databases
-    }
-
-    /// Whether a dry run has a stand-in for a secret that is not listed.
-    pub(crate) fn assumes_secrets(&self) -> bool {
-        self.assume_configured && !self.knows_secrets
-    }
+fn time(time: Duration) -> String {
+    format!("{}ms", time.as_millis())
 }

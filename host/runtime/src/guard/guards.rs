@@ -15,12 +15,13 @@ use super::picomq::holds::{HoldFilter, RetentionRules, unread_held_objects};
 use super::picomq::ledger::Ledger;
 use super::picomq::link_loader::LinkLoader;
 use super::{DeferredDeletes, StoreTrust, WITHOUT_GUARD, Window, term};
-use crate::backend::services::Services;
+use crate::backend::services::{Assumptions, Services};
 use crate::backend::{Backend, BackendError};
 use crate::control::confirmed_write::is_confirmed;
 use crate::control::picomq::hold::Holds;
 use crate::control::picomq::parked::ParkedIndex;
 use crate::model::entropy::Entropy;
+use crate::model::options::{GcOptions, Quotas};
 
 /// Maximum attempts to catch up with newly created composites and holds.
 const ROUNDS: usize = 5;
@@ -79,6 +80,9 @@ pub(crate) struct Guards<B> {
     pub(crate) in_flight: TaskTracker,
     pub(crate) window: Window,
     pub(crate) services: Services,
+    pub(crate) assumptions: Assumptions,
+    pub(crate) gc: GcOptions,
+    pub(crate) quotas: Quotas,
     pub(crate) append_budgets: AppendBudgets,
     pub(super) holds: HoldFilter,
     pub(crate) links: LinkLoader,
@@ -108,6 +112,9 @@ impl<B: Backend> Guards<B> {
             in_flight: TaskTracker::new(),
             window: Window::default(),
             services: Services::default(),
+            assumptions: Assumptions::default(),
+            gc: GcOptions::default(),
+            quotas: Quotas::default(),
             append_budgets: AppendBudgets::new(None),
             holds: HoldFilter::default(),
             links: LinkLoader::default(),
@@ -117,8 +124,18 @@ impl<B: Backend> Guards<B> {
 
     /// Sets the outside services. The default has none.
     pub(crate) fn with_services(mut self, services: Services) -> Self {
-        self.append_budgets = AppendBudgets::new(services.append_bytes);
         self.services = services;
+        self
+    }
+
+    pub(crate) fn with_options(mut self, gc: GcOptions, quotas: Quotas) -> Self {
+        self.append_budgets = AppendBudgets::new(quotas.append_bytes);
+        (self.gc, self.quotas) = (gc, quotas);
+        self
+    }
+
+    pub(crate) fn assuming(mut self, assumptions: Assumptions) -> Self {
+        self.assumptions = assumptions;
         self
     }
 
@@ -229,7 +246,7 @@ impl<B: Backend> Guards<B> {
 
     /// How long this node keeps bytes that nothing refers to.
     pub(crate) fn delays(&self) -> Delays {
-        Delays::new(self.window.length(), self.services.trash)
+        Delays::new(self.window.length(), self.gc.trash)
     }
 
     /// The holds in `state` and the current cutoff of the undelete window.

@@ -95,7 +95,11 @@ impl Service for Http {
     ) -> Result<CheckedRequest, CallError> {
         let (request, services) = (CheckedRequest::new(request)?, &host.guards.services);
         let outbound = services.outbound(&host.view.state);
-        outbound.check(&host.plugin, &request, services.assume_configured)?;
+        outbound.check(
+            &host.plugin,
+            &request,
+            host.guards.assumptions.is_configured,
+        )?;
         self.is_accepted = true;
         Ok(request)
     }

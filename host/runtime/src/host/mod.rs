@@ -252,7 +252,7 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
                 tracing::info!(plugin, "{line}");
                 "info"
             }
-            Level::Warn if self.guards.services.reports_warnings => {
+            Level::Warn if self.guards.assumptions.shows_warnings => {
                 tracing::info!(plugin, dry_run = true, "{line}");
                 "warn"
             }

@@ -78,7 +78,7 @@ impl Service for Secrets {
     ) -> Result<String, CallError> {
         check_secret_name(&name)
             .map_err(|rule| CallError::new(ErrorKind::InvalidArgument, rule))?;
-        if !host.guards.services.assumes_secrets() {
+        if !host.guards.assumptions.has_secrets {
             host.listed_secret(&name)?;
         }
         Ok(name)

@@ -9,6 +9,7 @@ use aedile_supply::Trust;
 use crate::model::error::RuntimeError;
 use crate::model::orphan::OrphanOptions;
 use crate::model::spec::JobSpec;
+use crate::model::stop_progress::StopProgress;
 
 /// A plugin that ships inside the binary.
 #[derive(Clone, Debug)]
@@ -62,6 +63,50 @@ impl Retries {
     }
 }
 
+/// The options of PicoMQ's garbage collection, beside [`RuntimeOptions::min_age`].
+#[derive(Clone, Copy, Debug)]
+pub struct GcOptions {
+    /// Options for the sweep that the `orphans` job runs.
+    pub orphans: OrphanOptions,
+    /// The backoff schedule for failed deletions.
+    pub retries: Retries,
+    /// How old an incomplete multipart upload must be before it can be aborted. The default of 24 h
+    /// is far longer than the one hour for which PicoMQ reserves an object id.
+    pub upload_grace: Duration,
+    /// How long a version must have been noncurrent before it can be purged. By default, nothing
+    /// is purged.
+    pub version_grace: Option<Duration>,
+    /// The same for the write-ahead log objects that PicoMQ has deleted.
+    pub wal_version_grace: Option<Duration>,
+    /// How long the leaked parts of a deleted stream are kept if [`RuntimeOptions::min_age`] is
+    /// zero. `None` means 24 hours.
+    pub trash: Option<Duration>,
+}
+
+impl Default for GcOptions {
+    fn default() -> Self {
+        Self {
+            orphans: OrphanOptions::default(),
+            retries: Retries::default(),
+            upload_grace: Duration::from_hours(24),
+            version_grace: None,
+            wal_version_grace: None,
+            trash: None,
+        }
+    }
+}
+
+/// What each job may store.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Quotas {
+    /// The bytes that it may append to the log in one tick, and on average in five minutes. `None`
+    /// means 64 MiB.
+    pub append_bytes: Option<u64>,
+    /// The total size of its files. `None` means 100 GiB for a job that can compose files, and no
+    /// limit for others.
+    pub file_bytes: Option<u64>,
+}
+
 /// Options of the runtime. Every field has a default that suits production.
 #[derive(Clone, Debug)]
 pub struct RuntimeOptions {
@@ -74,6 +119,12 @@ pub struct RuntimeOptions {
     pub contends: bool,
     /// Plugins that ship inside the binary.
     pub builtins: Vec<Builtin>,
+    /// Built-in modules that are loaded only for a revision that configures them or one of their
+    /// instances; their own settings are only compared with it. Such a revision has a `version`. One
+    /// without it depends on the node's configuration, so that a job disabled there stays stopped.
+    pub standby: Vec<Builtin>,
+    /// The jobs to which a single pass is limited. If there are none, it runs all.
+    pub only_jobs: Vec<String>,
     /// Directory to watch for plugin files. Default: none.
     pub plugin_dir: Option<PathBuf>,
     /// The trusted signing keys, and whether modules must be signed. Built-in plugins are
@@ -92,8 +143,10 @@ pub struct RuntimeOptions {
     /// deleted, by the database clock. 0, or 1 s to 365 d; default 0. Use the same value on
     /// every node, because the current leader's value applies.
     pub min_age: Duration,
-    /// Options for the sweep that the `orphans` plugin runs.
-    pub orphans: OrphanOptions,
+    /// The other options of PicoMQ's garbage collection.
+    pub gc: GcOptions,
+    /// What each job may store.
+    pub quotas: Quotas,
     /// How often this node writes its heartbeat row. 1 s to 1 h; default 30 s.
     pub heartbeat: Duration,
     /// How long a call waits for the view to catch up with the log. 100 ms to 1 min;
@@ -107,14 +160,14 @@ pub struct RuntimeOptions {
     /// Delay before retrying a plugin that reported a permanent failure (`reject`). 1 s to
     /// 24 h; default 10 min.
     pub reject_wait: Duration,
-    /// The backoff schedule for failed deletions.
-    pub retries: Retries,
     /// Roll back a new revision on probation after this many failed ticks in a row; 0 disables
     /// automatic rollback. Up to 1000; default 3.
     pub roll_back_after: u32,
     /// Path of the stop file. While the file exists, the plugins it lists do not tick on
     /// this node. Default: none.
     pub stop_file: Option<PathBuf>,
+    /// Lets a watchdog tell a slow stop from one that hangs.
+    pub stop_progress: StopProgress,
     /// Seed for jitter and backoff. Default: random.
     pub seed: Option<u64>,
 }
@@ -126,21 +179,24 @@ impl Default for RuntimeOptions {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             contends: true,
             builtins: Vec::new(),
+            standby: Vec::new(),
+            only_jobs: Vec::new(),
             plugin_dir: None,
             trust: Trust::default(),
             rescan: Duration::from_secs(2),
             settle: Duration::from_millis(250),
             confirm_empty_store: false,
             min_age: Duration::ZERO,
-            orphans: OrphanOptions::default(),
+            gc: GcOptions::default(),
+            quotas: Quotas::default(),
             heartbeat: Duration::from_secs(30),
             catch_up: Duration::from_secs(5),
             failures: 5,
             quarantine: Duration::from_secs(300),
             reject_wait: Duration::from_secs(600),
-            retries: Retries::default(),
             roll_back_after: 3,
             stop_file: None,
+            stop_progress: StopProgress::default(),
             seed: None,
         }
     }
@@ -155,6 +211,11 @@ impl RuntimeOptions {
             .collect()
     }
 
+    /// Whether these bytes are one of the [built-in modules](Self::standby) that run by command.
+    pub(crate) fn is_standby(&self, module: &[u8]) -> bool {
+        self.standby.iter().any(|builtin| *builtin.bytes == *module)
+    }
+
     /// Check every range.
     ///
     /// # Errors
@@ -163,7 +224,7 @@ impl RuntimeOptions {
         let hour = Duration::from_secs(3600);
         let day = hour * 24;
         let millis = Duration::from_millis;
-        let retries = &self.retries;
+        let retries = &self.gc.retries;
         // Zero is valid too: it disables the window.
         let min_age = if self.min_age.is_zero() {
             millis(1_000)
@@ -212,7 +273,7 @@ impl RuntimeOptions {
                 reason: format!("{} is out of the range 0 to 1000", self.roll_back_after),
             });
         }
-        self.orphans.validate()?;
+        self.gc.orphans.validate()?;
         if self.node.is_empty() || self.node.len() > 128 {
             return Err(RuntimeError::Option {
                 option: "node",

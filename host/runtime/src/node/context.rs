@@ -188,10 +188,11 @@ impl NodeContext {
         );
         let guards = guards
             .with_services(self.deps.services.clone())
+            .with_options(self.deps.options.gc, self.deps.options.quotas)
             .with_window(Window::new(self.deps.options.min_age));
         Arc::new(TermTasks {
             health: Some(self.job_health.clone()),
-            ..TermTasks::new(guards, self.deps.options.orphans)
+            ..TermTasks::new(guards, self.deps.options.gc.orphans)
         })
     }
 }

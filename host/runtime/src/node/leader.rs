@@ -348,6 +348,7 @@ impl Leader {
             builtins,
             loader,
             roll_back_after: context.deps.options.roll_back_after,
+            stop_progress: context.deps.options.stop_progress.clone(),
             soft,
             hard,
             is_stopping: AtomicBool::new(false),

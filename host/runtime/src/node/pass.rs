@@ -163,7 +163,7 @@ async fn run_admitted(
 
 /// Fails if the pass is limited to a plugin that it would not run.
 fn check_selection(context: &NodeContext) -> Result<(), RuntimeError> {
-    let only = &context.deps.services.only_plugins;
+    let only = &context.deps.options.only_jobs;
     let set = (context.plugins).for_single_pass(&context.deps.log.view().state, only);
     let runs = |name: &String| {
         set.plugins
@@ -224,7 +224,7 @@ impl AcquiredTerm {
         let clock = &guards.backend.clock;
         handover.begin();
         if handover
-            .finish_calls(clock, &guards.services.stop_progress)
+            .finish_calls(clock, &context.deps.options.stop_progress)
             .await
         {
             clock.sleep(RECORDING_LIMIT).await;
@@ -298,7 +298,7 @@ async fn lead(
     stop: &CancellationToken,
 ) -> Result<(Outcome, Vec<String>), RuntimeError> {
     let guards = &tasks.guards;
-    let only = &context.deps.services.only_plugins;
+    let only = &context.deps.options.only_jobs;
     // A plugin may have been disabled during the wait for the lease.
     let view = guards.backend.fresh().await;
     let view = view.unwrap_or_else(|_| context.deps.log.view());

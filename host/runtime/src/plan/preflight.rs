@@ -10,7 +10,9 @@ use futures_util::future::BoxFuture;
 
 use super::run::DryRun;
 use super::{NotExercised, Plan, TickReport};
-use crate::backend::services::Services;
+use crate::backend::http::HttpAccess;
+use crate::backend::services::{Assumptions, Services};
+use crate::control::ProposedConfigs;
 use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::origin::Origin;
@@ -59,14 +61,14 @@ pub struct Preflight {
 }
 
 /// What a preflight is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum PreflightCause {
     /// A change to one plugin. The nodes may list a database or an origin that the services do not,
     /// so its answers are invented.
     Command,
-    /// An entry of a jobs file. Using something unlisted is a mistake, if the services list another for
-    /// the plugin. Its warnings are in the report, and are not logged.
-    JobsFile,
+    /// An entry of a jobs file, with what its other jobs will have. Using something unlisted is a mistake,
+    /// if the services list another for the job. Its warnings are in the report, and are not logged.
+    JobsFile(Arc<ProposedConfigs>),
 }
 
 /// [`PlanParts`](super::PlanParts) for a caller that has read the log, and may have further preflights.
@@ -123,7 +125,7 @@ async fn load_and_tick(
     name: Option<&str>,
     options: &RuntimeOptions,
     parts: PreflightParts,
-    services: Services,
+    mut services: Services,
     cause: PreflightCause,
 ) -> Result<Preflight, PreflightError> {
     let PreflightParts {
@@ -139,7 +141,7 @@ async fn load_and_tick(
         ..candidate.settings
     };
     let origin = Origin::Other("preflight".to_owned());
-    let is_builtin = services.is_standby(&candidate.bytes);
+    let is_builtin = options.is_standby(&candidate.bytes);
     let mut loaded = load(
         &engine,
         candidate.bytes,
@@ -153,12 +155,24 @@ async fn load_and_tick(
     if let Some(name) = name {
         name.clone_into(&mut Arc::make_mut(&mut loaded).name);
     }
-    let mut services = services.assuming_configured();
-    if cause == PreflightCause::JobsFile {
-        services = services.trusting_lists_of(loaded.name());
-        services.reports_warnings = true;
+    let mut assumptions = Assumptions::of_missing_settings();
+    if let PreflightCause::JobsFile(proposed) = cause {
+        let job = loaded.name();
+        assumptions.has_databases = services.databases.names_for(job).is_empty();
+        assumptions.has_secrets = services.secrets.listed_for(job).is_empty();
+        assumptions.shows_warnings = true;
+        assumptions.proposed_configs = proposed;
+        if !services
+            .http
+            .plugins()
+            .iter()
+            .any(|pattern| pattern.matches(job))
+        {
+            services.http = HttpAccess::default();
+        }
     }
-    let mut run = DryRun::begin(view, options, &services, clock, &reader, store).await?;
+    let mut run =
+        DryRun::begin(view, options, &services, assumptions, clock, &reader, store).await?;
     let ticked = run.tick(&loaded).await;
     let report = run.report_of(&loaded, &ticked);
     let remarks = run.take_remarks(loaded.name());

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     NotExercised, Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks, TickReport,
 };
-use crate::backend::services::Services;
+use crate::backend::services::{Assumptions, Services};
 use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
 use crate::control::held::held_key;
 use crate::control::listings::ListedService;
@@ -97,6 +97,7 @@ fn dry_run<'a>(
             view,
             options,
             services,
+            Assumptions::default(),
             clock.clone(),
             reader,
             store.clone(),
@@ -105,7 +106,7 @@ fn dry_run<'a>(
         let origin = DeploySource {
             state: &run.tasks.guards.backend.latest().state,
             store,
-            standby: &services.standby,
+            standby: &options.standby,
             bound: load_timeout(&engine),
             follows: false,
         };
@@ -175,6 +176,7 @@ impl DryRun {
         view: View,
         options: &RuntimeOptions,
         services: &Services,
+        assumptions: Assumptions,
         clock: aedile_clock::SharedClock,
         reader: &Arc<Reader>,
         store: Store,
@@ -197,13 +199,15 @@ impl DryRun {
             Arc::new(Entropy::new(options.seed)),
         )
         .with_services(services.clone())
+        .with_options(options.gc, options.quotas)
+        .assuming(assumptions)
         .with_window(window);
         let identity = LeaderIdentity {
             node: options.node.clone(),
             epoch: 0,
         };
         Ok(Self {
-            tasks: Arc::new(TermTasks::new(guards, options.orphans)),
+            tasks: Arc::new(TermTasks::new(guards, options.gc.orphans)),
             identity,
             index,
             now: now.0,

@@ -237,6 +237,7 @@ fn scratch(live: &TermTasks<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Ter
         guards.entropy.clone(),
     )
     .with_services(guards.services.clone())
+    .with_options(guards.gc, guards.quotas)
     .with_window(guards.window.snapshot());
     Arc::new(TermTasks::new(guards, live.orphans.options()))
 }

@@ -19,6 +19,7 @@ use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::Guards;
+use crate::model::stop_progress::StopProgress;
 use crate::model::watchdog::Watchdog;
 use crate::source::PluginSet;
 use crate::tasks::TermTasks;
@@ -51,6 +52,7 @@ pub(crate) struct TermContext {
     pub(crate) loader: Option<Arc<crate::source::RevisionLoader>>,
     /// Roll back a new revision after this many failed ticks; 0 disables rollback.
     pub(crate) roll_back_after: u32,
+    pub(crate) stop_progress: StopProgress,
     /// Asks the ticks to return.
     pub(crate) soft: CancellationToken,
     /// Interrupts them; also cancelled once an append was fenced out.
@@ -223,7 +225,7 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
     tokio::pin!(joined);
     // A lost lease interrupts at once: the engine reads the authority itself.
     let mut has_joined = term.clock.timeout(GRACE, &mut joined).await.is_ok();
-    let progress = &term.guards.services.stop_progress;
+    let progress = &term.stop_progress;
     if !has_joined && handover.finish_calls(&term.clock, progress).await {
         has_joined = term
             .clock

@@ -367,7 +367,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     host.is_idempotent = loaded.is_idempotent();
     host.reprieve = Reprieve::new(&tasks.handover, loaded.is_idempotent());
     let control = host.reprieve.confine(control);
-    host.file_bytes = file_bytes(guards.services.file_bytes, &loaded.manifest().grants);
+    host.file_bytes = file_bytes(guards.quotas.file_bytes, &loaded.manifest().grants);
     host.mask_listed_secrets().await;
     let effects = host.effects.clone();
     let advanced = host.advanced.clone();

@@ -12,7 +12,7 @@ use crate::{Retries, Runtime, RuntimeHandle, RuntimeOptions, Services};
 /// A backoff schedule that is short enough for a test.
 fn quick(cluster: &Cluster, node: &str) -> RuntimeOptions {
     let mut options = cluster.options(node);
-    options.retries = Retries {
+    options.gc.retries = Retries {
         first: Duration::from_millis(1),
         longest: Duration::from_millis(4),
         unreadable: 2,

@@ -52,7 +52,7 @@ async fn orphans_add_their_listed_size_and_a_damaged_total_blocks_nothing() {
     cluster.put(&stored, b"data");
     cluster.put(&orphans, &[0; 100]);
     let mut options = cluster.options("pass");
-    options.orphans.grace = Duration::ZERO;
+    options.gc.orphans.grace = Duration::ZERO;
     options.builtins.push(Builtin {
         name: "orphans".to_owned(),
         bytes: aedile_builtins::ORPHANS.into(),

@@ -37,7 +37,7 @@ use aedile_storage::Store;
 use serde::{Deserialize, Serialize};
 
 use crate::model::not_exercised::DataSource;
-use crate::model::orphan::OrphanOptions;
+use crate::model::options::RuntimeOptions;
 use crate::model::outcome::RunOutcome;
 use crate::model::plan::{PlannedClean, PlannedCommand, PlannedDelete, PlannedExpiry};
 use crate::model::report::LeftObject;
@@ -67,10 +67,8 @@ pub struct TestEnvironment {
     pub now: UnixMillis,
     /// The object store, which is only read.
     pub store: Store,
-    /// Accept the store even though no catalog object identifies it.
-    pub confirm_empty_store: bool,
-    /// Options for the orphan sweep.
-    pub orphans: OrphanOptions,
+    /// The options of the node that the test imitates.
+    pub options: RuntimeOptions,
 }
 
 /// The plugin under test.

@@ -19,13 +19,14 @@ use super::{
 };
 use crate::backend::http::Responses;
 use crate::backend::named_secrets::TestSecrets;
-use crate::backend::services::Services;
+use crate::backend::services::{Assumptions, Services};
 use crate::backend::{Backend as _, Dry, World};
 use crate::control::check_input;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::host::sql::tally::STATEMENT;
 use crate::model::entropy::{Entropy, tick_seed};
 use crate::model::not_exercised::DataSource;
+use crate::model::options::RuntimeOptions;
 use crate::model::origin::Origin;
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
@@ -53,7 +54,8 @@ pub fn test_scenario<'a>(
 ) -> BoxFuture<'a, Result<TestReport, TrialError>> {
     Box::pin(async move {
         let mut runner = Runner::in_scenario(environment, subject, scenario).await?;
-        Arc::make_mut(&mut runner.loaded).is_builtin = services.is_standby(&subject.bytes);
+        Arc::make_mut(&mut runner.loaded).is_builtin =
+            environment.options.is_standby(&subject.bytes);
         Ok(runner.with_services(services.clone()).run(attacks).await)
     })
 }
@@ -172,14 +174,15 @@ impl<'a> Runner<'a> {
         let guards = Guards::new(
             backend,
             Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-            StoreTrust::new(environment.confirm_empty_store),
+            StoreTrust::new(environment.options.confirm_empty_store),
             Arc::new(Entropy::new(Some(1))),
         );
-        let services = self.services.clone().assuming_configured();
-        Arc::new(TermTasks::new(
-            guards.with_services(services),
-            environment.orphans,
-        ))
+        let RuntimeOptions { gc, quotas, .. } = environment.options;
+        let guards = guards
+            .with_services(self.services.clone())
+            .with_options(gc, quotas)
+            .assuming(Assumptions::of_missing_settings());
+        Arc::new(TermTasks::new(guards, gc.orphans))
     }
 
     pub(super) fn start(&self) -> World {

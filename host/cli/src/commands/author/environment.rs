@@ -9,7 +9,7 @@ use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_ops::with_reader;
 use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{JobSpec, OrphanOptions, RunLimits};
+use aedile_runtime::{JobSpec, RunLimits, RuntimeOptions};
 use aedile_storage::{Store, StoreOptions};
 use anyhow::Context as _;
 use tempfile::TempDir;
@@ -148,8 +148,13 @@ pub(super) async fn prepare(
             view: capture.view,
             now: UnixMillis(now),
             store,
-            confirm_empty_store: config.switch(settings::CONFIRM_EMPTY_STORE)?,
-            orphans: config.orphans()?,
+            options: RuntimeOptions {
+                confirm_empty_store: config.switch(settings::CONFIRM_EMPTY_STORE)?,
+                gc: config.gc()?,
+                quotas: config.quotas()?,
+                standby: config.standby(),
+                ..RuntimeOptions::default()
+            },
         },
         _empty: empty,
     })
@@ -166,8 +171,10 @@ pub(super) fn empty(clock: &SharedClock, engine: Arc<Engine>) -> anyhow::Result<
             view: View::default(),
             now: clock.unix(),
             store: Store::open(&uri, StoreOptions::default(), clock.clone())?,
-            confirm_empty_store: true,
-            orphans: OrphanOptions::default(),
+            options: RuntimeOptions {
+                confirm_empty_store: true,
+                ..RuntimeOptions::default()
+            },
         },
         _empty: Some(empty),
     })

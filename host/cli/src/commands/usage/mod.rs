@@ -63,14 +63,9 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 
 /// The settings that decide what counts as reclaimable.
 async fn in_force(config: &Config) -> anyhow::Result<InForce> {
-    let min_age = config.min_age()?;
-    let mut services = Services::default();
-    services.trash = min_age;
-    services.version_grace = config.grace(settings::VERSION_GRACE)?;
-    services.wal_version_grace = config.grace(settings::WAL_VERSION_GRACE)?;
-    let mut own = services.node_config(&RuntimeOptions {
-        min_age: min_age.unwrap_or_default(),
-        orphans: config.orphans()?,
+    let mut own = Services::default().node_config(&RuntimeOptions {
+        min_age: config.min_age()?.unwrap_or_default(),
+        gc: config.gc()?,
         ..RuntimeOptions::default()
     });
     own.values.retain(|name, _| {

@@ -76,7 +76,7 @@ impl OpenDatabase {
                 ));
             }
             None if backend.is_dry_run()
-                && services.assumes_databases()
+                && host.guards.assumptions.has_databases
                 && earlier < MAX_ASSUMED =>
             {
                 (Mode::Invents, Session::dry(None, clock))

@@ -73,7 +73,7 @@ impl Runtime {
     ) -> BoxFuture<'static, Result<RuntimeHandle, RuntimeError>> {
         Box::pin(async move {
             survive_losses(&parts.log, lacks_decisions);
-            let opened = open(&options, &parts, &services, Lifetime::Node).await;
+            let opened = open(&options, &parts, Lifetime::Node).await;
             let (sources, set) = match opened {
                 Ok(opened) => opened,
                 Err(error) => {
@@ -83,7 +83,7 @@ impl Runtime {
             };
             let path = options.plugin_dir.clone();
             let log = parts.log.clone();
-            let tries = RetryPolicy::Backoff(options.retries);
+            let tries = RetryPolicy::Backoff(options.gc.retries);
             let (context, keeper) = build_context(options, parts, services, set, tries);
             let stop = CancellationToken::new();
             let status = watch::Sender::new(Arc::new(StatusBuilder::new(&context).build()));
@@ -108,7 +108,7 @@ impl Runtime {
             let store = context.deps.store.clone();
             let clock = context.deps.clock.clone();
             let watchdog = context.watchdog.clone();
-            let progress = context.deps.services.stop_progress.clone();
+            let progress = context.deps.options.stop_progress.clone();
             let work = tokio::spawn(async move {
                 let supervised = async {
                     tokio::select! {
@@ -178,7 +178,7 @@ pub fn run_pass(
     stop: CancellationToken,
 ) -> LocalBoxFuture<'static, Result<PassReport, RuntimeError>> {
     Box::pin(async move {
-        let set = match open(&options, &parts, &services, Lifetime::Pass).await {
+        let set = match open(&options, &parts, Lifetime::Pass).await {
             Ok((_, set)) => set,
             Err(error) => {
                 close(parts.keeper, parts.log).await;
@@ -209,7 +209,6 @@ enum Lifetime {
 async fn open(
     options: &RuntimeOptions,
     parts: &Parts,
-    services: &Services,
     lifetime: Lifetime,
 ) -> Result<(Sources, PluginSet), RuntimeError> {
     options.validate()?;
@@ -223,7 +222,7 @@ async fn open(
     let origin = DeploySource {
         state: &state,
         store: parts.store.clone(),
-        standby: &services.standby,
+        standby: &options.standby,
         bound: match lifetime {
             // Plugins that take longer continue loading in the background.
             Lifetime::Node => options.catch_up,

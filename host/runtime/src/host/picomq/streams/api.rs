@@ -99,8 +99,7 @@ impl<B: Backend> PluginHost<B> {
     /// Fails if no API is configured. `task` describes what needs it.
     pub(super) fn require_api(&self, task: &str) -> Result<(), CallError> {
         self.require_streams()?;
-        let services = &self.guards.services;
-        if services.picomq.is_some() || services.assume_configured {
+        if self.guards.services.picomq.is_some() || self.guards.assumptions.is_configured {
             return Ok(());
         }
         let message = format!("{task} needs PicoMQ's API; set --picomq-url on every node");

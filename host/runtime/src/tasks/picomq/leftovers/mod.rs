@@ -142,16 +142,16 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     ) -> Result<Self, LeftoverError> {
         let guards = &*tasks.guards;
         guards.authority()?;
-        let services = &guards.services;
         let grace = match kind {
-            LeftoverKind::Upload => services.upload_grace(),
+            LeftoverKind::Upload => guards.gc.upload_grace,
             LeftoverKind::Version => {
                 guards
                     .until_term_ends(guards.backend.store().require_versioning())
                     .await??;
                 // Without the nodes' settings, a dry run reports the most that could be purged.
-                let assumed = services.assume_configured && guards.backend.is_dry_run();
-                services
+                let assumed = guards.assumptions.is_configured && guards.backend.is_dry_run();
+                guards
+                    .gc
                     .version_grace
                     .or(assumed.then_some(Duration::ZERO))
                     .ok_or(LeftoverError::NoGrace)?
@@ -167,7 +167,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
 
     fn scope(&self) -> Scope {
         let kind = self.kind;
-        let grace = self.guards.services.wal_version_grace;
+        let grace = self.guards.gc.wal_version_grace;
         let wal = kind == LeftoverKind::Version && grace.is_some();
         Scope { kind, wal }
     }
@@ -375,7 +375,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             database_time,
             delays: self.guards.delays(),
             grace: self.grace,
-            wal_grace: self.guards.services.wal_version_grace,
+            wal_grace: self.guards.gc.wal_version_grace,
         };
         Ok(items.into_iter().map(|item| judge(&rules, item)).collect())
     }
