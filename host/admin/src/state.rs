@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, watch};
 use aedile_ops::listed_jobs;
 use aedile_ops::runs::RunSearch;
-use aedile_runtime::control::{ClusterPlugin, Jobs};
+use aedile_runtime::control::{ClusterReport, Jobs};
 use aedile_runtime::{JobHealth, Observer, Status, known_facts};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -93,7 +93,7 @@ impl AppState {
     }
 
     /// The best report on each job, given this node's current status.
-    pub(crate) fn reports(&self, own: &Status) -> Vec<ClusterPlugin> {
+    pub(crate) fn reports(&self, own: &Status) -> Vec<ClusterReport> {
         self.cache().heartbeats(own).reports()
     }
 

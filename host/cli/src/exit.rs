@@ -81,14 +81,12 @@ impl Exit {
             Self::Storage => {
                 "the store is unavailable or wrong, deletes failed, or the database is outdated"
             }
-            Self::Plugin => {
-                "a plugin is refused, unavailable or keeps failing, or --wait timed out"
-            }
+            Self::Plugin => "a job is refused, unavailable or keeps failing, or --wait timed out",
             Self::LeftOver => "--until-idle: only conflicts and parked objects are left",
             Self::Verdict => "a demo check failed",
             Self::Lease => "timed out waiting for the lease, or lost it during a pass",
             Self::Stopped => "interrupted by a signal",
-            Self::Conflict => "the plugin was changed concurrently; nothing was written",
+            Self::Conflict => "the job was changed concurrently; nothing was written",
             Self::Unhealthy => "probe: the node is unreachable or unhealthy",
             Self::Address => "the --admin address is in use or not assigned to this machine",
             Self::Drift => "apply --dry-run --exit-code: applying the file would change something",

@@ -132,10 +132,10 @@ settings! {
          changed file is loaded between two ticks.";
     STOP_FILE = "stop-file", "AEDILE_STOP_FILE", Some("FILE"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
-        "File that lists plugins to stop on this node [default: none]",
-        "One plugin name per line, or * for all. While the file exists, these plugins do not \
+        "File that lists jobs to stop on this node [default: none]",
+        "One job name per line, or * for all. While the file exists, these jobs do not \
          run on this node, and a running tick is asked to stop. Works without the database. A \
-         file that the node may not read stops every plugin.";
+         file that the node may not read stops every job.";
     ROLL_BACK_AFTER = "roll-back-after", "AEDILE_ROLL_BACK_AFTER", Some("FAILURES"), file: true, secret: false,
         scope: Node, heading: "Plugins",
         "Roll back a new revision after this many failed ticks in a row [default: 3]",
@@ -161,7 +161,7 @@ settings! {
     NO_LEASE = "no-lease", "AEDILE_NO_LEASE", None, file: true, secret: false,
         scope: Node, heading: "Leader election",
         "Never become leader; only follow the log and serve status and metrics",
-        "The node runs no plugins and deletes nothing, even if it is the only node.";
+        "The node runs no jobs and deletes nothing, even if it is the only node.";
     TTL = "ttl", "AEDILE_TTL", Some("DURATION"), file: true, secret: false,
         scope: Node, heading: "Leader election",
         "How long the lease lasts without renewal [default: 10s]",
@@ -203,14 +203,14 @@ settings! {
         scope: Pass, heading: "Deletion",
         "How long to keep a destroyed object before deleting it [default: only the trash is kept]",
         "The undelete window: 1s to 365d, or 0s to disable it. It starts when a node first sees \
-         the mark, applies to every plugin and survives restarts. The leader uses its own \
+         the mark, applies to every job and survives restarts. The leader uses its own \
          value, so set the same one on all nodes. PicoMQ's cleaner ignores it. Any value, even \
          0s, replaces the trash, which keeps a deleted stream's leaked parts for 24 hours.";
     PICOMQ_URL = "picomq-url", "AEDILE_PICOMQ_URL", Some("URL"), file: true, secret: true,
         scope: Pass, heading: "PicoMQ",
         "Send trims to this PicoMQ stream listener [default: append them to the log]",
         "Any node of this database's cluster, as in http://pico:4437. A node does not notice a \
-         trim that reaches only the log. Plugins also need it to read and append records and to delete \
+         trim that reaches only the log. Jobs also need it to read and append records and to delete \
          streams by name. See docs/reference/picomq-api.md.";
     PICOMQ_TOKEN = "picomq-token", "AEDILE_PICOMQ_TOKEN", Some("TOKEN"), file: false, secret: true,
         scope: Pass, heading: "PicoMQ",
@@ -222,14 +222,14 @@ settings! {
         "Use the file that PicoMQ's own clients get in PICO_CA_CERTIFICATE. It is read at start-up.";
     HTTP_ALLOW = "http-allow", "AEDILE_HTTP_ALLOW", Some("PLUGIN=ORIGIN"), file: true, secret: true,
         scope: Pass, heading: "Plugins",
-        "Let a plugin send HTTP requests to this origin; repeatable [default: none]",
+        "Let a job send HTTP requests to this origin; repeatable [default: none]",
         "A comma-separated list, such as alerts=https://hooks.example.com; NAME.* covers a \
          module's instances. To add a secret \
          header, follow the origin with a space and HEADER=file:PATH or HEADER=env:VARIABLE. The \
-         plugin also needs the grant http.send. See docs/reference/outbound-http.md.";
+         job also needs the grant http.send. See docs/reference/outbound-http.md.";
     HTTP_PROXY = "http-proxy", "AEDILE_HTTP_PROXY", Some("URL|env|off"), file: true, secret: true,
         scope: Pass, heading: "Plugins",
-        "Send the plugins' HTTP requests through this proxy [default: none]",
+        "Send the jobs' HTTP requests through this proxy [default: none]",
         "A URL such as http://USER:PASSWORD@proxy:3128, or env for HTTPS_PROXY, HTTP_PROXY and \
          NO_PROXY. Pass a login in the environment, not on the command line. Origins must still \
          be in --http-allow.";
@@ -266,7 +266,7 @@ settings! {
     VERSION_GRACE = "version-grace", "AEDILE_VERSION_GRACE", Some("DURATION"), file: true, secret: false,
         scope: Pass, heading: "Deletion",
         "How long a version must be noncurrent before it is purged [default: none is purged]",
-        "1s to 10y. Required by the versions plugin. A purge cannot be undone, so this must exceed \
+        "1s to 10y. Required by the versions job. A purge cannot be undone, so this must exceed \
          the age of the oldest database backup that you may restore. Set the same value on all nodes.";
     WAL_VERSION_GRACE = "wal-version-grace", "AEDILE_WAL_VERSION_GRACE", Some("DURATION"), file: true, secret: false,
         scope: Pass, heading: "Deletion",
@@ -275,13 +275,13 @@ settings! {
          reads these versions after a fork, so allow the time to notice one. Also needs --version-grace.";
     APPEND_BYTES = "append-bytes", "AEDILE_APPEND_BYTES", Some("SIZE"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
-        "How much each plugin may append to the log per tick and per 5 minutes [default: 64MiB]",
+        "How much each job may append to the log per tick and per 5 minutes [default: 64MiB]",
         "At least 1MiB. Every PicoMQ node reads these bytes. A tick that exceeds the limit fails. \
          Cleaning marks and expiring reservations do not count.";
     FILE_BYTES = "file-bytes", "AEDILE_FILE_BYTES", Some("SIZE"), file: true, secret: false,
         scope: Pass, heading: "Plugins",
-        "Total size of each plugin's files in the bucket [default: 100GiB with bucket.compose]",
-        "A write that would exceed it fails. By default, a plugin without the grant bucket.compose \
+        "Total size of each job's files in the bucket [default: 100GiB with bucket.compose]",
+        "A write that would exceed it fails. By default, a job without the grant bucket.compose \
          has no limit.";
     HEARTBEAT = "heartbeat", "AEDILE_HEARTBEAT", Some("DURATION"), file: true, secret: false,
         scope: Node, heading: "Monitoring",
@@ -333,19 +333,19 @@ settings! {
         "Password or token of --registry-user",
         "Pass it in the environment, not on the command line. It is never printed.";
     OUTPUT = "output", "AEDILE_OUTPUT", Some("FILE"), file: false, secret: false,
-        "Output file [default: NAME.wasm, using the plugin's name]",
+        "Output file [default: NAME.wasm, using the job's name]",
         "An existing file is not overwritten.";
     LEAVE_BYTES = "leave-bytes", "AEDILE_LEAVE_BYTES", None, file: false, secret: false,
         "Confirm that the forgotten objects remain in the store",
-        "They become orphans, which the orphans plugin can delete later.";
+        "They become orphans, which the orphans job can delete later.";
     UNTIL_IDLE = "until-idle", "AEDILE_UNTIL_IDLE", None, file: false, secret: false,
         "Run one pass of the jobs, then exit",
         "A job that is not idempotent runs only if it is due or requested. Exits 0 if no work \
          remains, or 7 if only conflicts and parked objects remain, which another pass would not \
          resolve.";
     ONLY = "only", "AEDILE_ONLY", Some("NAMES"), file: false, secret: false,
-        "With --until-idle, run only these plugins, even if they are not due",
-        "A comma-separated list. The other plugins and their requested runs are left alone. An \
+        "With --until-idle, run only these jobs, even if they are not due",
+        "A comma-separated list. The other jobs and their requested runs are left alone. An \
          optional maintenance job also needs --enable, as in `--enable scrub --only scrub`.";
     WAIT = "wait", "AEDILE_WAIT", Some("DURATION"), file: false, secret: false,
         "With --until-idle, how long to wait for the lease [default: no limit]",
@@ -385,7 +385,7 @@ settings! {
         "Keep printing new runs until interrupted",
         "With --json, prints one object per line.";
     OF_PLUGIN = "plugin", "AEDILE_PLUGIN", Some("NAME"), file: false, secret: false,
-        "Show only this plugin's runs",
+        "Show only this job's runs",
         "";
     FAILED = "failed", "AEDILE_FAILED", None, file: false, secret: false,
         "Show only failed runs",
@@ -478,15 +478,15 @@ settings! {
         "Reason to record in the history",
         "Up to 500 characters, such as a ticket number.";
     GRANT = "grant", "AEDILE_GRANT", Some("GRANT"), file: false, secret: false,
-        "Permission to grant to the plugin; repeatable",
+        "Permission to grant to the job; repeatable",
         "`aedile plugin inspect FILE` lists the grants that a module needs, such as \
          commands.put-kv. state and metrics are granted by default. Each destructive grant must \
          be named individually.";
     KV_PREFIX = "kv-prefix", "AEDILE_KV_PREFIX", Some("PREFIX"), file: false, secret: false,
-        "Additional key prefix that the plugin may write; repeatable",
-        "The plugin's own prefix is aedile/kv/NAME/. Other keys under aedile/ cannot be granted.";
+        "Additional key prefix that the job may write; repeatable",
+        "The job's own prefix is aedile/kv/NAME/. Other keys under aedile/ cannot be granted.";
     PLUGIN_CONFIG = "plugin-config", "AEDILE_PLUGIN_CONFIG", Some("FILE|JSON"), file: false, secret: false,
-        "The plugin's configuration: a JSON object, or a file with one",
+        "The job's configuration: a JSON object, or a file with one",
         "Inline JSON (starting with {), a file path, or - for standard input. Replaces the \
          whole configuration, after validation by the manifest's schema and the plugin. Do not \
          include secrets: anyone with access to the metadata can read them.";
@@ -521,17 +521,17 @@ settings! {
          kv-bytes. Sizes and durations take a unit (MiB, ms). NAME=default restores the \
          default.";
     FENCED = "fenced", "AEDILE_FENCED", None, file: false, secret: false,
-        "Reject the plugin's commands once its node has lost the lease",
+        "Reject the job's commands once its node has lost the lease",
         "The lease is checked in the transaction that appends the commands. Key writes are \
          always fenced.";
     LEASE = "lease", "AEDILE_LEASE", Some("NAME"), file: false, secret: false,
-        "Lease whose holder runs the plugin [default: shared]",
-        "Plugins with the same lease run on one node; different leases are spread across nodes. \
+        "Lease whose holder runs the job [default: shared]",
+        "Jobs with the same lease run on one node; different leases are spread across nodes. \
          A lease is created on first use. `shared` restores the default.";
     CANARY = "canary", "AEDILE_CANARY", Some("RUNS"), file: false, secret: false,
         "Number of dry runs before the new version replaces the running one",
         "1 to 10000. The canary's commands are not applied; `aedile plugin show` reports how \
-         they differ from the running version's. If the plugin can delete or send, the canary is \
+         they differ from the running version's. If the job can delete or send, the canary is \
          promoted automatically only if that was seen and matched; otherwise it waits for \
          `aedile plugin promote`.";
     SIGN_FILE = "sign-file", "AEDILE_SIGN_FILE", Some("FILE"), file: false, secret: false,
@@ -549,7 +549,7 @@ settings! {
         "A deploy still validates the module, its grants and its configuration. A rollback skips its \
          whole preflight. A module still never runs on state with a newer version than it knows.";
     INSTANCE = "instance", "AEDILE_INSTANCE", Some("SUFFIX"), file: false, secret: false,
-        "Use the module as the separate plugin NAME.SUFFIX",
+        "Use the module as the separate job NAME.SUFFIX",
         "An instance has its own settings, grants, keys and files, and needs its own --http-allow.";
     REDEPLOY = "redeploy", "AEDILE_REDEPLOY", Some("NAME"), file: false, secret: false,
         "Deploy this job even if that undoes its rollback; repeatable",
@@ -578,11 +578,11 @@ settings! {
         "This cannot be undone.";
     MODULES = "modules", "AEDILE_MODULES", None, file: false, secret: false,
         "Also delete the modules that no revision and no backup names",
-        "This covers the modules of all plugins, except those stored within the last hour.";
+        "This covers the modules of all jobs, except those stored within the last hour.";
     IF_REVISION = "if-revision", "AEDILE_IF_REVISION", Some("REVISION"), file: false, secret: false,
         "Apply the change only if this is still the latest revision",
         "A revision number from `aedile plugin history`, or 0 if there is none yet. Exits 11 if \
-         the plugin has changed since.";
+         the job has changed since.";
     DIR = "dir", "AEDILE_DIR", Some("DIR"), file: false, secret: false,
         "Working directory, new or empty [default: a temporary directory]",
         "A directory given here is not deleted afterwards.";

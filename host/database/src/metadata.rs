@@ -59,7 +59,7 @@ impl Metadata {
             let mut file = own.clone().into_os_string();
             file.push(suffix);
             if file_id(file.as_ref()).await == Some(target) {
-                let message = "this file holds the cluster's metadata, which plugins can never \
+                let message = "this file holds the cluster's metadata, which jobs can never \
                                open; keep the application's tables in another file";
                 return Err(Error::new(ErrorKind::Denied, message));
             }
@@ -88,7 +88,7 @@ impl Metadata {
             return Ok(());
         }
         let message = format!(
-            "the login {} can write this cluster's metadata, so its plugins would be \
+            "the login {} can write this cluster's metadata, so its jobs would be \
              administrators. Set `trusted = true` in the entry, or create a narrower login: \
              {create_login}; GRANT SELECT, INSERT, UPDATE, DELETE ON your_table TO jobs;",
             connection.server().login

@@ -46,7 +46,7 @@ pub enum Error {
         known: Vec<String>,
     },
     /// No requested run has this id.
-    #[error("there is no run `{}`; `aedile runs` and `aedile runs requested` list the last 1000 of each plugin", id.escape_debug())]
+    #[error("there is no run `{}`; `aedile runs` and `aedile runs requested` list the last 1000 of each job", id.escape_debug())]
     UnknownRun {
         /// The id in the request.
         id: String,

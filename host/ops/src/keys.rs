@@ -93,7 +93,7 @@ impl<'a> Keys<'a> {
     ///
     /// # Errors
     /// There is no such plugin.
-    pub fn require_plugin(&self, nodes: &[NodeRecord]) -> Result<(), Error> {
+    pub fn require_job(&self, nodes: &[NodeRecord]) -> Result<(), Error> {
         let name = self.plugin;
         let exists = aedile_builtins::find(name).is_some()
             || control::latest(self.state, name).is_some()
@@ -105,7 +105,7 @@ impl<'a> Keys<'a> {
         if exists {
             return Ok(());
         }
-        let text = format!("there is no plugin `{name}`; see `aedile plugin list`");
+        let text = format!("there is no job `{name}`; see `aedile plugin list`");
         Err(ChangeError::Unknown(text).into())
     }
 
@@ -195,7 +195,7 @@ impl<'a> Keys<'a> {
 
     /// The command for a change; `None` if it would change nothing.
     fn command(&self, change: KeyChange, nodes: &[NodeRecord]) -> Result<Option<Command>, Error> {
-        self.require_plugin(nodes)?;
+        self.require_job(nodes)?;
         Ok(match change {
             KeyChange::Set(key, value) => {
                 let key = self.full_key(&key)?;

@@ -107,8 +107,8 @@ pub use model::run_detail::{IdRange, RunDetail, is_run};
 pub use model::run_limits::{RunLimitError, RunLimits};
 pub use model::spec::JobSpec;
 pub use model::status::{
-    Backlog, EffectiveLimits, LastTick, LeaseStatus, NamedLease, OrphanStatus, PluginState,
-    PluginStatus, Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
+    Backlog, EffectiveLimits, JobReport, JobState, LastTick, LeaseStatus, NamedLease, OrphanStatus,
+    Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
 };
 pub use model::stop_progress::StopProgress;
 pub use model::store_record::{KEY as STORE_KEY, confirmed_at, record_store, records_other_store};

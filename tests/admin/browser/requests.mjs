@@ -11,7 +11,7 @@ export async function checkRequests({ page, has, shoot, happen }) {
 
   await happen('request runs of a disabled plugin');
   await page.getByRole('link', { name: 'Requests', exact: true }).click();
-  await has('#requested-list li', /waiting.*by <b>ann<\/b>.*Waits for the plugin to be enabled/);
+  await has('#requested-list li', /waiting.*by <b>ann<\/b>.*Waits for the job to be enabled/);
   await showsRows(20);
   await shoot('requests');
   const first = await ids();

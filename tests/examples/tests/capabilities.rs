@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_ops::follow::{Event, Follower};
 use aedile_ops::runs::RunFeed;
+use aedile_runtime::Services;
 use aedile_runtime::{PicomqApi, RuntimeOptions};
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_examples::{Language, Pair, build, engine};
@@ -50,15 +51,15 @@ async fn cluster(dialect: Dialect) -> Picomq {
     pico
 }
 
-async fn start(pico: &Picomq, configure: impl Fn(&mut RuntimeOptions)) -> Pair {
-    let pair = Pair::start(&pico.url(), pico.dir(), |options, _| configure(options)).await;
+async fn start(pico: &Picomq, configure: impl Fn(&mut RuntimeOptions, &mut Services)) -> Pair {
+    let pair = Pair::start(&pico.url(), pico.dir(), configure).await;
     pair.wait_for_plugin(NAME).await;
     pair
 }
 
 async fn with_api(pico: &Picomq, api: &Api) -> Pair {
     let client = PicomqApi::new(&api.url(), Some("dummy-token")).unwrap();
-    start(pico, |services| services.picomq = Some(client.clone())).await
+    start(pico, |_, services| services.picomq = Some(client.clone())).await
 }
 
 async fn with_origin(pico: &Picomq, server: &Api) -> (Pair, String) {
@@ -69,7 +70,7 @@ async fn with_origin(pico: &Picomq, server: &Api) -> (Pair, String) {
         server.url(),
         secret.display()
     );
-    let pair = start(pico, |services| services.http.allow(&entry).unwrap()).await;
+    let pair = start(pico, |_, services| services.http.allow(&entry).unwrap()).await;
     (pair, server.url().replace("http://", ""))
 }
 
@@ -249,8 +250,8 @@ async fn a_conditional_delete_of_several_partitions_sends_no_seal() {
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_composed_within_a_quota_that_survives_a_failover() {
     let pico = cluster(Dialect::Base).await;
-    let mut pair = start(&pico, |options| options.quotas.file_bytes = Some(12)).await;
-    let over = "`bucket.put` would bring the plugin's files to 13 bytes, above their quota of 12";
+    let mut pair = start(&pico, |options, _| options.quotas.file_bytes = Some(12)).await;
+    let over = "`bucket.put` would bring the job's files to 13 bytes, above their quota of 12";
     for (input, expected) in [
         (json!({"put": ["a", "123"]}), "Ok(())"),
         (json!({"put": ["b", "45"]}), "Ok(())"),
@@ -278,7 +279,7 @@ async fn a_trim_lowers_readable_bytes_and_liveness_needs_a_dialect_that_records_
     let mut pico = cluster(Dialect::Base).await;
     let size = |id| fs::metadata(pico.path(id)).unwrap().len();
     let (all, last) = ((0..4).map(size).sum::<u64>(), size(3));
-    let pair = start(&pico, |_| {}).await;
+    let pair = start(&pico, |_, _| {}).await;
     assert_eq!(
         call(&pair, json!("readable")).await,
         format!("[({all}, {all})]")
@@ -300,7 +301,7 @@ async fn a_trim_lowers_readable_bytes_and_liveness_needs_a_dialect_that_records_
     let mut pico = cluster(Dialect::Retention).await;
     pico.send(vec![register(NodeId(2))]).await;
     pico.stop().await;
-    let pair = start(&pico, |_| {}).await;
+    let pair = start(&pico, |_, _| {}).await;
     assert_eq!(
         call(&pair, json!("nodes")).await,
         "[(1, Some(false)), (2, Some(true))]"

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use aedile_engine::wit::{HostError, Level, RunInfo, RunTrigger};
 use aedile_engine::{Grant, Grants, LimitName, Limits, Plugin, Tick, TickEnd, TickInput};
-use aedile_runtime::Services;
 use aedile_state::Dialect;
 use aedile_tests_examples::{Language, Pair, build, engine, root};
 use aedile_tests_support::databases::Kind;

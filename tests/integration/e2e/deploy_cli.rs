@@ -242,7 +242,7 @@ async fn every_action_is_a_revision_and_changes_only_what_it_names() {
     ] {
         cli.refuses(2, args, &["`nobody`"]).await;
     }
-    cli.refuses(2, &["enable", "../x"], &["not a valid plugin name"])
+    cli.refuses(2, &["enable", "../x"], &["not a valid job name"])
         .await;
     cli.refuses(2, &["set", "watch"], &["nothing to set"]).await;
     cli.refuses(

@@ -10,7 +10,7 @@ use aedile_lease::{Authority, Keeper, Leadership, LeaseOptions, Term};
 use aedile_log::{Log, LogOptions};
 use aedile_runtime::Origin;
 use aedile_runtime::{
-    Builtin, JobSpec, Parts, PluginStatus, Role, Runtime, RuntimeHandle, RuntimeOptions, Services,
+    Builtin, JobReport, JobSpec, Parts, Role, Runtime, RuntimeHandle, RuntimeOptions, Services,
     Status,
 };
 use aedile_storage::{Store, StoreOptions};
@@ -215,7 +215,7 @@ fn builtin(name: &str, bytes: &[u8]) -> Builtin {
     }
 }
 
-fn builtins(status: &Status) -> Vec<&PluginStatus> {
+fn builtins(status: &Status) -> Vec<&JobReport> {
     let plugins = status.plugins.iter();
     plugins
         .filter(|plugin| plugin.origin == Origin::Builtin(None))

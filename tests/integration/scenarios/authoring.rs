@@ -24,7 +24,7 @@ fn run_waits_for_its_tick_and_logs_follows_it() {
     );
     assert_contains(
         &cluster.aedile(2, "plugin logs nothing"),
-        "no plugin `nothing`",
+        "no job `nothing`",
     );
     let follower = cluster.spawn("plugin logs night-watch --follow --json");
     cluster.leading("a", "");

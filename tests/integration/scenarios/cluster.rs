@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aedile_runtime::{PluginStatus, Role};
+use aedile_runtime::{JobReport, Role};
 use aedile_state::{Command, Dialect, ObjectId, StreamId};
 use aedile_tests_sim::bucket;
 use aedile_tests_sim::plan::Plan;
@@ -324,8 +324,8 @@ impl Cluster {
         &mut self,
         node: &Process,
         name: &str,
-        condition: impl Fn(&PluginStatus) -> bool,
-    ) -> PluginStatus {
+        condition: impl Fn(&JobReport) -> bool,
+    ) -> JobReport {
         let find = |cluster: &Self| {
             let plugins = cluster.status(node.machine)?.plugins;
             plugins

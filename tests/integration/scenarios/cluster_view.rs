@@ -1,7 +1,7 @@
 //! Every node's API gives the account of the node that runs a plugin.
 
 use aedile_admin::Api;
-use aedile_runtime::{PluginState, Role};
+use aedile_runtime::{JobState, Role};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ fn follower_shows_the_leaders_state_and_settings() {
     cluster.wait_for_role(&a.0, Role::Holder);
     let b = serve(&mut cluster, "b", "");
     cluster.plugin_on(&a.0, "broken", |plugin| {
-        plugin.state == PluginState::Quarantined
+        plugin.state == JobState::Quarantined
     });
     cluster.advance(secs(17));
     let expected = json!(["a", true, "quarantined"]);
@@ -77,7 +77,7 @@ fn plugin_on_a_named_lease_is_reported_by_its_holder() {
         record.spec.lease = Some("sweeps".to_owned());
         record.spec.schedule.on_demand = true;
     });
-    cluster.plugin_on(&a.0, "job", |plugin| plugin.state == PluginState::Waiting);
+    cluster.plugin_on(&a.0, "job", |plugin| plugin.state == JobState::Waiting);
     cluster.aedile(0, "lease step-down sweeps");
     cluster.advance(secs(30));
     for node in [&a, &b] {

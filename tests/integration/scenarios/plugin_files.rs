@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use aedile_runtime::control::Action;
-use aedile_runtime::{PluginState, Role, Status};
+use aedile_runtime::{JobState, Role, Status};
 use aedile_state::Dialect::Base;
 use aedile_storage::ModuleDigest;
 use aedile_tests_support::guests::modules::Module;
@@ -163,9 +163,7 @@ fn a_stop_file_stops_on_this_node_without_the_log() {
     cluster.wait_for_key(&key("noter", "key"));
 
     cluster.write("stop", "# broken\nnoter\n");
-    cluster.plugin_on(&node, "noter", |plugin| {
-        plugin.state == PluginState::Stopped
-    });
+    cluster.plugin_on(&node, "noter", |plugin| plugin.state == JobState::Stopped);
     let reported = cluster.status(node.machine).unwrap().stop_file.unwrap();
     assert_eq!(
         (reported.plugins, reported.problem),

@@ -1,6 +1,6 @@
 //! A plugin's own keys, and the version of its state.
 
-use aedile_runtime::PluginStatus;
+use aedile_runtime::JobReport;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::module;
 use aedile_tests_support::guests::modules::{Module, noter};
@@ -31,7 +31,7 @@ fn state_version(cluster: &mut Cluster) -> Value {
     cluster.json(0, "plugin keys list job")["state_version"].take()
 }
 
-fn refuses_the_state(plugin: &PluginStatus) -> bool {
+fn refuses_the_state(plugin: &JobReport) -> bool {
     let error = plugin.error.as_deref().unwrap_or_default();
     error.contains("the stored state has version 2")
 }
@@ -66,9 +66,9 @@ fn operator_lists_reads_sets_and_deletes_keys() {
     for (command, reason) in [
         ("get job cursor/a", "has no key"),
         ("delete job cursor/a", "has no key"),
-        ("list jbo", "no plugin"),
-        ("set jbo z 1", "no plugin"),
-        ("set job/cursor z 1", "not a valid plugin name"),
+        ("list jbo", "no job"),
+        ("set jbo z 1", "no job"),
+        ("set job/cursor z 1", "not a valid job name"),
         ("set job aedile/kv/job/z 1", "omit that prefix"),
         ("set-version job two", "invalid value"),
         (&format!("set job {long} 1"), "1 to 1010 bytes"),

@@ -314,7 +314,7 @@ fn bad_ids_and_a_full_queue_change_nothing() {
         ("plugin run job".to_owned(), "is full"),
         (
             "runs requested --plugin %".to_owned(),
-            "not a valid plugin name",
+            "not a valid job name",
         ),
     ] {
         assert!(cluster.aedile(2, &command).contains(error), "{command}");

@@ -1,6 +1,6 @@
 //! Rollbacks, their preflight, and the probation of new revisions.
 
-use aedile_runtime::{PluginState, Role};
+use aedile_runtime::{JobState, Role};
 use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_sim::world::Server;
@@ -141,9 +141,7 @@ fn revision_that_has_completed_work_is_kept() {
     deploy(&mut cluster, &job("1.0.0", WRITE, WRITE));
     deploy(&mut cluster, &job("2.0.0", WRITE, TRAP));
     cluster.put(&key("job", "flag"), "");
-    cluster.plugin_on(&node, "job", |plugin| {
-        plugin.state == PluginState::Quarantined
-    });
+    cluster.plugin_on(&node, "job", |plugin| plugin.state == JobState::Quarantined);
     assert_eq!(cluster.newest("job").unwrap().number, 2);
 }
 
@@ -175,9 +173,7 @@ fn removal_returns_a_disabled_builtin_to_its_configuration() {
     let node = cluster.leading("a", "");
     cluster.aedile(0, "plugin disable expiry --wait");
     cluster.aedile(0, "plugin remove expiry --wait");
-    cluster.plugin_on(&node, "expiry", |plugin| {
-        plugin.state == PluginState::Waiting
-    });
+    cluster.plugin_on(&node, "expiry", |plugin| plugin.state == JobState::Waiting);
 }
 
 #[test]

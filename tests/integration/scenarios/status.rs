@@ -13,7 +13,7 @@ fn failures_appear_in_the_log_and_the_status() {
     std::fs::create_dir(cluster.path("plugins")).unwrap();
     let node = cluster.leading("anna", "--plugin-dir DIR/plugins");
     cluster.write("plugins/trap_in_tick.wasm", guest("trap_in_tick"));
-    cluster.logged(&node, "plugin is failing");
+    cluster.logged(&node, "job is failing");
     cluster.prints("status", "unreachable");
 
     // No work is waiting that would run into the outage.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::PluginState;
+use aedile_runtime::JobState;
 use aedile_state::Dialect::Base;
 use aedile_tests_admin::{Contract, TOKEN};
 use aedile_tests_sim::plan::Fault;
@@ -54,7 +54,7 @@ fn deployed(settings: &str) -> Cluster {
 
 fn is_ticking(cluster: &Cluster) -> bool {
     let plugins = cluster.plugin("job");
-    plugins.iter().any(|job| job.state == PluginState::Running)
+    plugins.iter().any(|job| job.state == JobState::Running)
 }
 
 /// Starts a node, and waits until it has begun a tick of at least 15 s.

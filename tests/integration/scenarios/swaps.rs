@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::{PluginState, WantedState};
+use aedile_runtime::{JobState, WantedState};
 use aedile_state::Dialect::Base;
 use aedile_state::{Command, codec};
 use aedile_tests_sim::random::Random;
@@ -98,7 +98,7 @@ fn adm_controller_531_a_tick_ends_on_the_version_that_it_began_with() {
     });
     assert_eq!(
         (swapping.digest, swapping.state),
-        (old.digest(), PluginState::Running)
+        (old.digest(), JobState::Running)
     );
     let first_run = |cluster: &Cluster, module: &Module| {
         cluster

@@ -9,7 +9,7 @@ use aedile_log::{Log, LogOptions, RUNS_KEPT, RunRecord};
 use aedile_runtime::control::{
     self, Action, ModuleRef, Record, Revision, StoredModule, WriteOutcome, run_now,
 };
-use aedile_runtime::{PluginStatus, Status};
+use aedile_runtime::{JobReport, Status};
 use aedile_storage::{Store, StoreOptions};
 
 use crate::environment::{BOUND, Environment};
@@ -188,8 +188,8 @@ impl Operator {
         nodes: &[&str],
         name: &str,
         what: &str,
-        mut good: impl FnMut(&PluginStatus) -> bool,
-    ) -> Vec<PluginStatus> {
+        mut good: impl FnMut(&JobReport) -> bool,
+    ) -> Vec<JobReport> {
         let mut last = Vec::new();
         let look = async || {
             last = self.statuses().await;

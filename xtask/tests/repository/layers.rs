@@ -215,7 +215,7 @@ fn check(folder: &str, layers: Layers) {
 fn every_form_of_violation_is_detected() {
     for (source, name) in [
         ("use crate::node::Leader;", "node"),
-        ("use crate::source::PluginSet;", "source"),
+        ("use crate::source::JobSet;", "source"),
         ("use crate::{model::{a, b as c}, plan::{self}};", "plan"),
         ("use super::super::node;", "node"),
         ("use super::{a, super::node};", "node"),

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::name::Name;
-use super::plugins::{near, require_plugin};
+use super::plugins::{near, require_job};
 use crate::response::{Json, Problem};
 use crate::state::AppState;
 
@@ -205,7 +205,7 @@ pub(super) fn editor<'a>(
     name: &'a str,
     author: &'a Author,
 ) -> Result<Editor<'a>, Problem> {
-    require_plugin(app, name)?;
+    require_job(app, name)?;
     let defaults = app.observer.builtin_defaults(name);
     Ok(Editor::new(app.observer.log(), name, author, defaults)?)
 }
@@ -285,7 +285,7 @@ pub(super) async fn rollback(
     if app.options.program.is_none() && !body.dry_run {
         return apply(&app, &name, Edit::Rollback(body.to), body).await;
     }
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let back = control::prepare_rollback(&app.observer.log().view().state, &name, body.to)?;
     // Only the rollback that passed the preflight may be written.
     body.revision.get_or_insert(back.previous);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use aedile_clock::UnixMillis;
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{HealthCounts, SchedulePreview};
-use aedile_runtime::control::{ClusterPlugin, WaitReason, latest_number};
-use aedile_runtime::{HealthState, JobHealth, PluginState, Wanted};
+use aedile_runtime::control::{ClusterReport, WaitReason, latest_number};
+use aedile_runtime::{HealthState, JobHealth, JobState, Wanted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};
@@ -57,7 +57,7 @@ struct Activity {
     newest: u64,
     version: String,
     #[cfg_attr(feature = "openapi", schema(inline))]
-    state: PluginState,
+    state: JobState,
     #[cfg_attr(feature = "openapi", schema(required))]
     wanted: Option<Wanted>,
     #[cfg_attr(feature = "openapi", schema(required))]
@@ -69,7 +69,7 @@ struct Activity {
 }
 
 impl Activity {
-    fn of(plugin: ClusterPlugin, state: &aedile_state::State) -> (String, Self) {
+    fn of(plugin: ClusterReport, state: &aedile_state::State) -> (String, Self) {
         let status = plugin.status;
         let activity = Self {
             newest: latest_number(state, &status.name),

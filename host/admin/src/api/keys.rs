@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::actions::{ApiResult, Done};
 use super::name::Name;
-use super::plugins::require_plugin;
+use super::plugins::require_job;
 use super::tasks::decode;
 use crate::response::{Json, Problem};
 use crate::state::AppState;
@@ -73,7 +73,7 @@ pub(super) async fn list(
     query: Result<Query<KeysQuery>, QueryRejection>,
 ) -> Result<Json<KeyList>, Problem> {
     let Query(query) = query?;
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let view = app.observer.log().view();
     let keys = Keys::new(&view.state, &name)?;
     Ok(Json(keys.list(&query.prefix, query.after.as_deref(), PAGE)))
@@ -85,7 +85,7 @@ pub(super) async fn get(
     Name(name): Name,
     Json(body): Json<KeyName>,
 ) -> Result<Json<KeyValue>, Problem> {
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let view = app.observer.log().view();
     Ok(Json(Keys::new(&view.state, &name)?.get(&body.key)?))
 }
@@ -119,7 +119,7 @@ pub(super) async fn set_version(
 }
 
 async fn apply(app: &AppState, name: &str, change: KeyChange) -> ApiResult {
-    require_plugin(app, name)?;
+    require_job(app, name)?;
     let outcome = keys::change(app.observer.log(), name, change).await?;
     let word = match outcome {
         Outcome::Written => "written",

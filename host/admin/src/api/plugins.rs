@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aedile_ops::overview::{Candidate, PluginVersions, Version};
+use aedile_ops::overview::{Candidate, JobVersions, Version};
 use aedile_ops::runs::HeldRun;
-use aedile_runtime::control::{self, ClusterPlugin, Damaged, Record, RunningSettings};
-use aedile_runtime::{Heartbeat, JobHealth, PluginStatus, RunLimits, is_loaded, own_heartbeat};
+use aedile_runtime::control::{self, ClusterReport, Damaged, Record, RunningSettings};
+use aedile_runtime::{Heartbeat, JobHealth, JobReport, RunLimits, is_loaded, own_heartbeat};
 use axum::extract::{Extension, State};
 use axum::response::Response;
 use serde::Serialize;
@@ -69,10 +69,10 @@ pub(super) struct Plugin {
     candidate: Option<Candidate>,
     /// The status on this node; null if the node does not have the plugin.
     #[cfg_attr(feature = "openapi", schema(required))]
-    here: Option<PluginStatus>,
+    here: Option<JobReport>,
     /// The status on the holder of its lease; null if no running node has the plugin.
     #[cfg_attr(feature = "openapi", schema(required))]
-    cluster: Option<ClusterPlugin>,
+    cluster: Option<ClusterReport>,
     /// The settings on that node; null if it has not loaded the plugin or does not report them.
     #[cfg_attr(feature = "openapi", schema(required))]
     settings: Option<RunningSettings>,
@@ -103,9 +103,9 @@ fn describe(app: &AppState, wanted: impl Fn(&str) -> bool) -> Vec<Plugin> {
             Some(_) => others.iter().find(|other| other.status.node == plugin.node),
         });
         let builtin = app.observer.builtin_defaults(&name);
-        let PluginVersions {
+        let JobVersions {
             live, candidate, ..
-        } = PluginVersions::of(state, &name, builtin.as_ref(), cluster);
+        } = JobVersions::of(state, &name, builtin.as_ref(), cluster);
         Plugin {
             health: job.health.clone(),
             held: HeldRun::listed(state, &name),
@@ -164,7 +164,7 @@ pub(super) async fn history(
     Name(name): Name,
     Extension(audience): Extension<Audience>,
 ) -> Result<Response, Problem> {
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let state = app.observer.log().view().state.clone();
     let mut revisions = control::history(&state, &name);
     revisions.reverse();
@@ -175,7 +175,7 @@ pub(super) async fn history(
 }
 
 /// Fails with 404 and spelling suggestions if the plugin does not exist.
-pub(super) fn require_plugin(app: &AppState, name: &str) -> Result<(), Problem> {
+pub(super) fn require_job(app: &AppState, name: &str) -> Result<(), Problem> {
     if is_loaded(&app.observer, name) {
         return Ok(());
     }
@@ -199,9 +199,9 @@ fn unknown(name: &str, mut names: Vec<String>) -> Problem {
     let near = near(name, &names);
     let hint = match near.first() {
         Some(first) => format!("; did you mean `{first}`?"),
-        None => "; see /api/v1/plugins for the available plugins".to_owned(),
+        None => "; see /api/v1/plugins for the available jobs".to_owned(),
     };
-    let text = format!("unknown plugin `{}`{hint}", name.escape_debug());
+    let text = format!("unknown job `{}`{hint}", name.escape_debug());
     Problem::new(404, "unknown-plugin", text).near(near)
 }
 

@@ -11,7 +11,7 @@ use aedile_ops::{HealthCounts, Listing};
 use aedile_runtime::activity::{self, Running};
 use aedile_runtime::archive::why_pending;
 use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::control::{ClusterPlugin, SHARED_LEASE};
+use aedile_runtime::control::{ClusterReport, SHARED_LEASE};
 use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs};
 use aedile_state::{Mode, RestoreActivation};
 use axum::extract::rejection::QueryRejection;
@@ -93,7 +93,7 @@ pub(crate) struct Overview {
     now: i64,
     pub(super) node: Status,
     /// Each plugin as the holder of its lease reports it.
-    pub(super) plugins: Vec<ClusterPlugin>,
+    pub(super) plugins: Vec<ClusterReport>,
     /// The built-in plugins that lists leave out, because this standalone cluster does not use them.
     pub(super) unlisted_plugins: Vec<String>,
     health: HealthCounts,

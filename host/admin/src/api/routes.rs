@@ -110,7 +110,7 @@ fn cluster() -> Vec<Route> {
         route(
             "/api/v1/status",
             read::status,
-            Op::get::<read::Overview>("status", "Get the leader, backlog and plugin status"),
+            Op::get::<read::Overview>("status", "Get the leader, backlog and job status"),
         ),
         route(
             "/api/v1/jobs",
@@ -285,29 +285,29 @@ fn plugins() -> Vec<Route> {
         route(
             "/api/v1/plugins",
             plugins::list,
-            Op::get::<plugins::Plugins>("plugins", "List plugins"),
+            Op::get::<plugins::Plugins>("plugins", "List jobs"),
         ),
         route(
             "/api/v1/plugins/{plugin}",
             plugins::one,
-            Op::get::<plugins::Plugin>("plugin", "Get a plugin's desired revision and status")
+            Op::get::<plugins::Plugin>("plugin", "Get a job's desired revision and status")
                 .errors(&[404]),
         ),
         route(
             "/api/v1/plugins/{plugin}/history",
             plugins::history,
-            Op::get::<plugins::History>("history", "List a plugin's revisions").errors(&[404]),
+            Op::get::<plugins::History>("history", "List a job's revisions").errors(&[404]),
         ),
         route(
             "/api/v1/plugins/{plugin}/enable",
             actions::enable,
-            Op::post::<ChangeRequest, Done>("enable", "Enable a plugin on all nodes")
+            Op::post::<ChangeRequest, Done>("enable", "Enable a job on all nodes")
                 .errors(&[404, 409]),
         ),
         route(
             "/api/v1/plugins/{plugin}/disable",
             actions::disable,
-            Op::post::<ChangeRequest, Done>("disable", "Disable a plugin on all nodes")
+            Op::post::<ChangeRequest, Done>("disable", "Disable a job on all nodes")
                 .errors(&[404, 409]),
         ),
         route(
@@ -345,7 +345,7 @@ fn plugins() -> Vec<Route> {
             requested::approve,
             Op::post::<requested::Approval, requested::QueuedRun>(
                 "approve",
-                "Approve the run that a plugin holds, and request it",
+                "Approve the run that a job holds, and request it",
             )
             .errors(&[404, 409]),
         ),
@@ -358,13 +358,13 @@ fn plugins() -> Vec<Route> {
         route(
             "/api/v1/plugins/{plugin}/grant",
             tasks::grant,
-            Op::post::<tasks::GrantRequest, Report>("grant", "Add grants to a plugin")
+            Op::post::<tasks::GrantRequest, Report>("grant", "Add grants to a job")
                 .errors(&[404, 409, 422]),
         ),
         route(
             "/api/v1/plugins/{plugin}/revoke",
             tasks::revoke,
-            Op::post::<tasks::GrantRequest, Report>("revoke", "Revoke grants from a plugin")
+            Op::post::<tasks::GrantRequest, Report>("revoke", "Revoke grants from a job")
                 .errors(&[404, 409, 422]),
         ),
         route(
@@ -379,25 +379,25 @@ fn plugins() -> Vec<Route> {
         route(
             "/api/v1/plugins/{plugin}/remove",
             tasks::remove,
-            Op::post::<ChangeRequest, Report>("remove", "Remove a plugin but keep its history")
+            Op::post::<ChangeRequest, Report>("remove", "Remove a job but keep its history")
                 .errors(&[404, 409, 422]),
         ),
         route(
             "/api/v1/plugins/{plugin}/export",
             tasks::export,
-            Op::post::<Empty, Exported>("export", "Export a plugin's module and settings")
+            Op::post::<Empty, Exported>("export", "Export a job's module and settings")
                 .errors(&[404, 409, 422]),
         ),
         route(
             "/api/v1/deploy",
             tasks::deploy.layer(module_limit),
-            Op::post::<tasks::Deploy, Report>("deploy", "Deploy or upgrade a plugin on all nodes")
+            Op::post::<tasks::Deploy, Report>("deploy", "Deploy or upgrade a job on all nodes")
                 .errors(&[409, 422]),
         ),
         route(
             "/api/v1/import",
             tasks::import.layer(module_limit),
-            Op::post::<tasks::Import, Report>("import", "Deploy an exported plugin")
+            Op::post::<tasks::Import, Report>("import", "Deploy an exported job")
                 .errors(&[409, 422]),
         ),
     ]
@@ -408,27 +408,25 @@ fn keys() -> Vec<Route> {
         route(
             "/api/v1/plugins/{plugin}/keys",
             keys::list,
-            Op::get::<KeyList>("keys", "List a plugin's keys and its state version")
+            Op::get::<KeyList>("keys", "List a job's keys and its state version")
                 .query::<keys::KeysQuery>()
                 .errors(&[404]),
         ),
         route(
             "/api/v1/plugins/{plugin}/keys/get",
             keys::get,
-            Op::post::<keys::KeyName, KeyValue>("getKey", "Read a plugin's key")
-                .errors(&[404, 409]),
+            Op::post::<keys::KeyName, KeyValue>("getKey", "Read a job's key").errors(&[404, 409]),
         ),
         route(
             "/api/v1/plugins/{plugin}/keys/put",
             keys::put,
-            Op::post::<keys::PutKey, Done>("putKey", "Create or replace a plugin's key")
+            Op::post::<keys::PutKey, Done>("putKey", "Create or replace a job's key")
                 .errors(&[404, 409]),
         ),
         route(
             "/api/v1/plugins/{plugin}/keys/delete",
             keys::delete,
-            Op::post::<keys::KeyName, Done>("deleteKey", "Delete a plugin's key")
-                .errors(&[404, 409]),
+            Op::post::<keys::KeyName, Done>("deleteKey", "Delete a job's key").errors(&[404, 409]),
         ),
         route(
             "/api/v1/plugins/{plugin}/keys/set-version",

@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::actions::author;
 use super::name::Name;
-use super::plugins::require_plugin;
+use super::plugins::require_job;
 use crate::program::Program;
 use crate::response::{Json, Problem};
 use crate::state::AppState;
@@ -282,13 +282,13 @@ pub(super) async fn import(State(app): App, Json(body): Json<Import>) -> ApiResu
 
 /// `POST /api/v1/plugins/{plugin}/export`.
 pub(super) async fn export(State(app): App, Name(name): Name, _: Json<Empty>) -> ApiResult {
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     run(&app, Task::Export(name)).await
 }
 
 /// `POST /api/v1/plugins/{plugin}/set`.
 pub(super) async fn set(State(app): App, Name(name): Name, Json(body): Json<Set>) -> ApiResult {
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let author = author(body.who, body.why, body.revision)?;
     let change = Change::Set(name, body.settings);
     apply(&app, change, author, body.dry_run).await
@@ -300,7 +300,7 @@ async fn edit_grants(
     edit: fn(Grants) -> Edit,
     body: GrantRequest,
 ) -> ApiResult {
-    require_plugin(app, &name)?;
+    require_job(app, &name)?;
     if body.grants.is_empty() && body.kv_prefixes.is_empty() {
         return Err(Problem::bad("`grants` or `kv_prefixes` is required".into()));
     }
@@ -333,7 +333,7 @@ pub(super) async fn reset(
     Name(name): Name,
     Json(body): Json<ChangeRequest>,
 ) -> ApiResult {
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let author = author(body.who, body.why, body.revision)?;
     run(&app, Task::Apply(Change::Reset(name), author)).await
 }
@@ -344,7 +344,7 @@ pub(super) async fn remove(
     Name(name): Name,
     Json(body): Json<ChangeRequest>,
 ) -> ApiResult {
-    require_plugin(&app, &name)?;
+    require_job(&app, &name)?;
     let author = author(body.who, body.why, body.revision)?;
     run(&app, Task::Apply(Change::Edit(name, Edit::Remove), author)).await
 }

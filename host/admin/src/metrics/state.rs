@@ -6,7 +6,7 @@ use aedile_engine::series;
 use aedile_log::LogHealth;
 use aedile_runtime::control::Uncommitted;
 use aedile_runtime::{
-    HealthState, JobHealth, PluginState, PluginStatus, ReclaimedTotals, Role, archive_health,
+    HealthState, JobHealth, JobReport, JobState, ReclaimedTotals, Role, archive_health,
     are_parts_blocked,
 };
 
@@ -116,15 +116,15 @@ fn log(app: &AppState, applied: u64, page: &mut Page) {
     }
 }
 
-type PluginMetric = (&'static str, fn(&PluginStatus) -> Option<f64>);
+type PluginMetric = (&'static str, fn(&JobReport) -> Option<f64>);
 
-fn plugins(plugins: &[PluginStatus], page: &mut Page) {
+fn plugins(plugins: &[JobReport], page: &mut Page) {
     const METRICS: [PluginMetric; 7] = [
         ("aedile_plugin_enabled", |plugin| {
-            Some(flag(plugin.state != PluginState::Disabled))
+            Some(flag(plugin.state != JobState::Disabled))
         }),
         ("aedile_plugin_quarantined", |plugin| {
-            Some(flag(plugin.state == PluginState::Quarantined))
+            Some(flag(plugin.state == JobState::Quarantined))
         }),
         ("aedile_plugin_failures_in_a_row", |plugin| {
             Some(f64::from(plugin.failures))
@@ -148,7 +148,7 @@ fn plugins(plugins: &[PluginStatus], page: &mut Page) {
     let running = || {
         plugins
             .iter()
-            .filter(|plugin| plugin.state != PluginState::Absent)
+            .filter(|plugin| plugin.state != JobState::Absent)
     };
     for (name, read) in METRICS {
         let mut values = page.metric(name);

@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_struct_with_a_flattened_enum_becomes_one_closed_object() {
         let mut schemas = Schemas::default();
-        schemas.add::<aedile_runtime::PluginStatus>();
+        schemas.add::<aedile_runtime::JobReport>();
         let wanted = &schemas.into_json()["Wanted"];
         assert_eq!(wanted["additionalProperties"], false);
         assert_eq!(

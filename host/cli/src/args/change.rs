@@ -49,7 +49,7 @@ pub(crate) enum ChangeCommand {
         args = s::args(&SCHEDULE),
         args = [&s::GRANT, &s::KV_PREFIX, &s::LIMIT].map(several),
         arg = wait(),
-        long_about = "Deploy or upgrade a plugin on all nodes without a restart. The name comes from the \
+        long_about = "Deploy or upgrade a job on all nodes without a restart. The name comes from the \
             module's manifest.\n\n\
             Before writing anything, the command validates the module's interface, grants, \
             configuration and memory use, and dry-runs one tick on the current state. It then \

@@ -49,7 +49,7 @@ pub(super) fn wait() -> Arg {
              Also waits for the first tick, or the canary, if it is due in that time. Exits 6 with \
              the reason if the change is rolled back, is failing, or has not reached every node. \
              A timeout does not undo the change.\n\n\
-             A disable or a removal always waits until no tick of the plugin is running, for up to \
+             A disable or a removal always waits until no tick of the job is running, for up to \
              90s or the time of this flag, and otherwise exits 6.",
         )
 }

@@ -52,7 +52,7 @@ pub(crate) enum InspectCommand {
         args_conflicts_with_subcommands = true,
         long_about = "List the runs that did work, failed or were requested on any node, newest first. A run has \
             one entry with its totals, one more for each failed attempt and each change of leader or \
-            version, and one if it is given up. The last 1000 entries of each plugin are kept.",
+            version, and one if it is given up. The last 1000 entries of each job are kept.",
         after_long_help = "Examples:\n  \
             aedile runs --failed --since 2h\n  \
             aedile runs --plugin backup\n  \

@@ -13,7 +13,7 @@ pub(crate) enum LeaseCommand {
         args = flags(&[s::META_URL, s::JSON]),
         long_about = "List all leases: holder, epoch and time left on the database clock. \
             `shared` elects Aedile's leader, and `PicoMQ` is PicoMQ's row where the \
-            two are separate. Other leases belong to plugins. A holder named \
+            two are separate. Other leases belong to jobs. A holder named \
             node-<id>-<epoch> is a PicoMQ node.",
     )]
     Ls,

@@ -60,7 +60,7 @@ pub(crate) enum NodeCommand {
             against production.",
         after_long_help = "Examples:\n  \
             aedile plan --meta-url postgres://pico@db/pico --storage -2@s3://records?region=eu-central-1\n  \
-            aedile plan --enable orphans,trimmed        preview these plugins\n  \
+            aedile plan --enable orphans,trimmed        preview these jobs\n  \
             aedile plan --json | jq '.totals'",
     )]
     Plan,

@@ -14,7 +14,7 @@ pub(crate) enum HoldCommand {
     #[command(
         args = flags(&[s::META_URL, s::STORAGE, s::WHO, s::REASON, s::UNTIL, s::JSON]),
         long_about = "Protect an object, or every object with data of a stream, from deletion by any \
-            Aedile node or plugin. Destroyed objects stay in the queue and count as held, \
+            Aedile node or job. Destroyed objects stay in the queue and count as held, \
             not failed. A delete that has already been sent cannot be cancelled.\n\n\
             Several people can hold the same target. Exits 5 if PicoMQ's own cleaner, which \
             ignores holds, could delete the data and the store is not known to keep versions. \

@@ -94,7 +94,7 @@ pub(crate) enum BackupCommand {
     /// List the backups in the store
     #[command(
         args = flags(&BACKUP),
-        long_about = "List the backups that the `backup` plugin has written. Each is a chain of one \
+        long_about = "List the backups that the `backup` job has written. Each is a chain of one \
             snapshot and the log rows after it. Reads only the store, so it works after \
             the database is lost.",
         after_long_help = "Example:\n  aedile backup list --storage -2@file://./objects",

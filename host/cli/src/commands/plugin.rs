@@ -7,8 +7,8 @@ use std::time::Duration;
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::overview::Overview;
 use aedile_ops::{Subject, format, listed_jobs};
-use aedile_runtime::control::ClusterPlugin;
-use aedile_runtime::{JobHealth, PluginStatus};
+use aedile_runtime::control::ClusterReport;
+use aedile_runtime::{JobHealth, JobReport};
 use anyhow::Context;
 use serde::Serialize;
 use serde_json::json;
@@ -23,11 +23,11 @@ use crate::{builtins, output, settings};
 
 /// A plugin on a node.
 #[derive(Clone, Debug, Serialize)]
-struct NodePlugin {
+struct NodeJob {
     node: String,
     seen: i64,
     #[serde(flatten)]
-    plugin: PluginStatus,
+    plugin: JobReport,
 }
 
 /// List the plugins of every node, and those of this binary.
@@ -40,11 +40,11 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let cluster = commands::control::cluster(config, None)?;
     let listing = overview.listing();
     let (deployed, deployed_json) = commands::control::deployed(&overview, &cluster, &listing);
-    let mut on_nodes: Vec<NodePlugin> = records
+    let mut on_nodes: Vec<NodeJob> = records
         .iter()
         .filter_map(|record| Some((record, node_status(record)?)))
         .flat_map(|(record, status)| {
-            status.plugins.into_iter().map(|plugin| NodePlugin {
+            status.plugins.into_iter().map(|plugin| NodeJob {
                 node: record.node.clone(),
                 seen: record.seen.0,
                 plugin,
@@ -115,7 +115,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
 }
 
 /// When a plugin runs next, or what it waits for.
-pub(super) fn next_run(plugin: &ClusterPlugin, now: i64) -> String {
+pub(super) fn next_run(plugin: &ClusterReport, now: i64) -> String {
     let time = plugin.status.next.filter(|_| plugin.leads).map(|at| {
         match u64::try_from(at.saturating_sub(now)) {
             Ok(left @ 1000..) => {
@@ -163,7 +163,7 @@ fn print_jobs(overview: &Overview, jobs: &[JobHealth]) {
     output::line("");
 }
 
-fn print_nodes(on_nodes: &[NodePlugin], now: i64) {
+fn print_nodes(on_nodes: &[NodeJob], now: i64) {
     output::line(&Style::stdout().bold("on the nodes"));
     if on_nodes.is_empty() {
         output::line("  no node has reported yet; start one with `aedile run`");
@@ -180,7 +180,7 @@ fn print_nodes(on_nodes: &[NodePlugin], now: i64) {
         ("failed", Align::Right),
         ("source", Align::Left),
     ]);
-    for NodePlugin { node, seen, plugin } in on_nodes {
+    for NodeJob { node, seen, plugin } in on_nodes {
         table.row([
             node.clone(),
             format::ago(*seen, now),

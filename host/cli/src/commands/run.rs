@@ -169,7 +169,7 @@ async fn serve(
     }
     if let Some(names) = config.text(settings::ONLY) {
         if !until_idle {
-            let reason = "needs --until-idle; a node runs every enabled plugin".to_owned();
+            let reason = "needs --until-idle; a node runs every enabled job".to_owned();
             return Err(config.invalid(settings::ONLY, reason).into());
         }
         // An empty name is refused like any unknown one, instead of selecting every plugin.
@@ -363,7 +363,7 @@ fn print_remaining(outcome: &Outcome, stopped: &[String], disputed: u64) {
     }
     for plugin in stopped {
         output::line(&format!(
-            "plugin {plugin} may have work left for the next pass; its warning says why"
+            "job {plugin} may have work left for the next pass; its warning says why"
         ));
     }
     let Outcome::LeftOver {
@@ -398,7 +398,7 @@ fn print_remaining(outcome: &Outcome, stopped: &[String], disputed: u64) {
     );
     left("could not be deleted", failed);
     for (plugin, reason) in plugins {
-        output::line(&format!("plugin {plugin} failed: {reason}"));
+        output::line(&format!("job {plugin} failed: {reason}"));
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_log::{LogError, Reader, RunHistory, RunRecord};
-use aedile_ops::runs::{RunSearch, known_plugins};
+use aedile_ops::runs::{RunSearch, known_jobs};
 use aedile_ops::{Listing, Subject};
 use aedile_runtime::activity::{self, LogLine, Running};
 use aedile_runtime::runs::{Choice, Run};
@@ -75,7 +75,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
         if let Some(plugin) = choice.plugin.as_deref()
             && found.is_empty()
         {
-            check_name(plugin, &known_plugins(history, &nodes, plugin).await?)?;
+            check_name(plugin, &known_jobs(history, &nodes, plugin).await?)?;
         }
         Ok((found, nodes, now))
     })
@@ -103,7 +103,7 @@ fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), aedile_ops::
     }
     match nearest(plugin, known.into_iter()) {
         Some(meant) => Err(aedile_ops::Error::Invalid(format!(
-            "no plugin `{}` has run; did you mean `{meant}`?",
+            "no job `{}` has run; did you mean `{meant}`?",
             plugin.escape_debug()
         ))),
         None => Ok(()),
@@ -216,7 +216,7 @@ pub(crate) async fn show(config: &Config, wanted: &str) -> anyhow::Result<Exit> 
     .await?;
     let Some(run) = found else {
         return Err(aedile_ops::Error::Invalid(format!(
-            "there is no run `{}`; `aedile runs` lists the last 1000 runs of each plugin",
+            "there is no run `{}`; `aedile runs` lists the last 1000 runs of each job",
             wanted.escape_debug()
         ))
         .into());

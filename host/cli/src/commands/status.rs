@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
 use aedile_ops::{Subject, describe_counts};
 use aedile_runtime::Origin;
-use aedile_runtime::{HealthState, PluginState, PluginStatus, Role, Status, Wanted, WantedState};
+use aedile_runtime::{HealthState, JobReport, JobState, Role, Status, Wanted, WantedState};
 use aedile_storage::Store;
 
 use crate::commands::{self, LISTED, SHARED_LEASE, health, in_force, lease, watch};
@@ -353,7 +353,7 @@ fn nodes(found: &ClusterStatus, extent: Extent, style: Style) {
         .iter()
         .map(|node| {
             let is_listed =
-                |plugin: &&PluginStatus| found.listing.shows(Subject::Plugin(&plugin.name));
+                |plugin: &&JobReport| found.listing.shows(Subject::Plugin(&plugin.name));
             let plugins = node.status.iter().flat_map(|status| &status.plugins);
             (node, plugins.filter(is_listed).collect::<Vec<_>>())
         })
@@ -404,9 +404,9 @@ pub(crate) fn word(value: &impl serde::Serialize) -> String {
         .unwrap_or_default()
 }
 
-fn plugin(plugin: &PluginStatus) -> String {
+fn plugin(plugin: &JobReport) -> String {
     let mut notes = Vec::new();
-    if plugin.state != PluginState::Absent {
+    if plugin.state != JobState::Absent {
         notes.push(format::short(&plugin.digest).to_owned());
     }
     if let Some(revision) = plugin.revision {
@@ -414,7 +414,7 @@ fn plugin(plugin: &PluginStatus) -> String {
     }
     if matches!(
         plugin.state,
-        PluginState::Disabled | PluginState::Stopped | PluginState::Absent
+        JobState::Disabled | JobState::Stopped | JobState::Absent
     ) {
         notes.push(word(&plugin.state));
     }
@@ -441,7 +441,7 @@ fn deployed(status: &Status, lines: &mut Vec<String>) {
     for plugin in &status.plugins {
         if let Some(back) = &plugin.rolled_back_from {
             lines.push(format!(
-                "plugin {}: revision {} ({}) was rolled back by {}: {}",
+                "job {}: revision {} ({}) was rolled back by {}: {}",
                 plugin.name, back.number, back.version, back.by, back.why
             ));
         }
@@ -460,14 +460,14 @@ fn deployed(status: &Status, lines: &mut Vec<String>) {
         {
             let last = last.as_deref().unwrap_or("no differences");
             lines.push(format!(
-                "plugin {}: revision {number} is a canary, {done} of {of} runs, {differing} \
+                "job {}: revision {number} is a canary, {done} of {of} runs, {differing} \
                  differ: {last}",
                 plugin.name
             ));
             if let Some(reason) = awaits_promotion {
                 let awaited = aedile_runtime::control::awaited_promotion(&plugin.name, reason);
                 lines.push(format!(
-                    "plugin {}: the canary waits for {awaited}",
+                    "job {}: the canary waits for {awaited}",
                     plugin.name
                 ));
             }
@@ -515,7 +515,7 @@ fn warnings(status: &Status) -> Vec<String> {
     for problem in &status.problems {
         let what = match &problem.plugin {
             Some(plugin) if matches!(problem.origin, Origin::Revision(_)) => {
-                format!("plugin {plugin}, {}", problem.origin)
+                format!("job {plugin}, {}", problem.origin)
             }
             _ => format!("plugin file {}", problem.origin),
         };

@@ -80,7 +80,7 @@ impl Config {
             let is_missing = |key: &&str| !table.contains_key(*key) && self.unread.is_empty();
             for key in [URL, PLUGINS].into_iter().filter(is_missing) {
                 warnings.push(format!(
-                    "no plugin can use the database `{name}`: add `{key}` to [databases.{name}], or set {}",
+                    "no job can use the database `{name}`: add `{key}` to [databases.{name}], or set {}",
                     SECTION.variable(name, key)
                 ));
             }

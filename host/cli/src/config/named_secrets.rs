@@ -74,7 +74,7 @@ impl Config {
             for choices in [&[FILE, ENV][..], &[PLUGINS]] {
                 if !choices.iter().any(|key| table.contains_key(key)) {
                     warnings.push(format!(
-                        "no plugin can read the secret `{name}`: add `{}` to [secrets.{name}], or set {}",
+                        "no job can read the secret `{name}`: add `{}` to [secrets.{name}], or set {}",
                         choices.join("` or `"),
                         SECTION.variable(name, choices[0])
                     ));

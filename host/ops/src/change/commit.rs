@@ -215,7 +215,7 @@ impl Editor<'_> {
         if report.record.action == Action::Remove
             && let Err(error) = Box::pin(record_cancellations(self.log, self.name)).await
         {
-            tracing::warn!(%error, "the plugin's requested runs will not start; the leader records their cancellation");
+            tracing::warn!(%error, "the job's requested runs will not start; the leader records their cancellation");
         }
         if report.still_granted.is_empty() {
             Ok(report)

@@ -76,7 +76,7 @@ impl Upload {
             serde_json::from_value(bundle.record[EXPORTED_RUN_LIMITS].clone())
                 .map_err(|error| bad(format!("record.json has invalid run limits: {error}")))?;
         let record: Record = serde_json::from_value(bundle.record)
-            .map_err(|error| bad(format!("record.json is not a plugin revision: {error}")))?;
+            .map_err(|error| bad(format!("record.json is not a job revision: {error}")))?;
         run_limits
             .unwrap_or_default()
             .check(&record.spec.schedule)

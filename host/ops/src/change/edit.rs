@@ -4,7 +4,7 @@ use aedile_clock::{Mutant, SharedClock, mutant};
 use aedile_log::Log;
 use aedile_runtime::control::{
     self, Action, ChangeError, ControlError, Current, KnownFacts, Record, Repetition, RequestedRun,
-    RetriedRun, Revision, RunStage, UnfinishedRun, force_new_run, is_plugin_name, requested_grants,
+    RetriedRun, Revision, RunStage, UnfinishedRun, force_new_run, is_job_name, requested_grants,
     run_in_doubt, submit_run, waiting_runs, write_keys,
 };
 use aedile_runtime::{DatabaseAccess, JobSpec, RunLimits};
@@ -21,7 +21,7 @@ use crate::{Author, Edit, Error, Grants, Outcome, Report};
 /// No plugin can have this name.
 pub fn check_name(name: &str) -> Result<&str, Error> {
     let invalid = || ControlError::Name(name.escape_debug().to_string()).into();
-    is_plugin_name(name).then_some(name).ok_or_else(invalid)
+    is_job_name(name).then_some(name).ok_or_else(invalid)
 }
 
 /// Edits one plugin through an open log. It loads no module, so a node can use it in its
@@ -316,7 +316,7 @@ impl<'a> Editor<'a> {
             let command = control::grant_command(name, missing);
             report.stops_plugin = true;
             report.notes.push(format!(
-                "the plugin stops until it has these grants again: {command}"
+                "the job stops until it has these grants again: {command}"
             ));
         }
         Ok(report)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_clock::SharedClock;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::control::ChangeError;
-use aedile_runtime::{Heartbeat, PluginState, Status, latest_leader};
+use aedile_runtime::{Heartbeat, JobState, Status, latest_leader};
 
 use crate::Error;
 use crate::change::rollout::live;
@@ -59,7 +59,7 @@ fn find(nodes: &[NodeRecord], name: &str, latest: u64) -> Result<bool, ChangeErr
     let enabled = |node: &Status| {
         node.plugins
             .iter()
-            .any(|plugin| plugin.name == name && plugin.state != PluginState::Disabled)
+            .any(|plugin| plugin.name == name && plugin.state != JobState::Disabled)
     };
     if let Some(owner) = nodes.iter().find(|node| enabled(&node.status)) {
         let shared = owner

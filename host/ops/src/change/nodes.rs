@@ -6,7 +6,7 @@ use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
 use aedile_runtime::Origin;
 use aedile_runtime::control::{ListedService, NodeConfig};
-use aedile_runtime::{Heartbeat, PluginState, PluginStatus};
+use aedile_runtime::{Heartbeat, JobReport, JobState};
 
 use crate::Error;
 use crate::change::local;
@@ -32,7 +32,7 @@ impl LiveNode {
         }
     }
 
-    pub(crate) fn plugin(&self, name: &str) -> Option<&PluginStatus> {
+    pub(crate) fn plugin(&self, name: &str) -> Option<&JobReport> {
         self.heartbeat
             .status
             .plugins
@@ -84,7 +84,7 @@ impl LiveNodes {
 
     pub(crate) fn is_ticking(&self, name: &str) -> bool {
         let mut plugins = self.nodes.iter().filter_map(|node| node.plugin(name));
-        plugins.any(|plugin| plugin.state == PluginState::Running)
+        plugins.any(|plugin| plugin.state == JobState::Running)
     }
 
     /// Refuses a name that a file in a node's plugin directory uses.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aedile_engine::Grant;
 use aedile_log::{Log, Reader, View};
 use aedile_runtime::GcOptions;
-use aedile_runtime::control::{ProposedConfigs, Record, grant_command, missing_grants};
+use aedile_runtime::control::{Record, grant_command, missing_grants};
 use aedile_runtime::plan::{Preflight, PreflightCause, PreflightParts, preflight_with};
 use aedile_runtime::{Candidate, PreflightError, RuntimeOptions, Services};
 

@@ -106,7 +106,7 @@ async fn preflight(
     let missing = missing_grants(module.requested(), record);
     if !missing.is_empty() {
         return Err(Error::Precondition(format!(
-            "its preflight needs grants that the plugin lacks: {}",
+            "its preflight needs grants that the job lacks: {}",
             grant_command(name, &missing)
         )));
     }

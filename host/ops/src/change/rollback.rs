@@ -79,7 +79,7 @@ async fn preflight(
     if to.is_none() && !is_local && stops_plugin {
         return Err(Error::Precondition(format!(
             "revision {target} never ran, because its grants were not approved; choose a revision \
-             with --to, or stop the plugin with `aedile plugin disable {name}`"
+             with --to, or stop the job with `aedile plugin disable {name}`"
         )));
     }
     let tried = try_once(cluster, editor.log, &module, record).await?;

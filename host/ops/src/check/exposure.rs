@@ -76,7 +76,7 @@ pub(super) async fn check(
     }
     for ((concern, access, tables), grantees) in groups {
         let (verb, risk) = match access {
-            TableAccess::Read => ("read", "the log holds every plugin's settings and keys"),
+            TableAccess::Read => ("read", "the log holds every job's settings and keys"),
             TableAccess::Write => ("write", "a writer can stop or take over the cluster"),
         };
         let text = format!("{} can {verb} {tables}", names(&grantees));

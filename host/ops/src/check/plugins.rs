@@ -72,11 +72,7 @@ pub(super) async fn check(
         match check_file(&engine, &file, findings).await {
             Ok((manifest, _)) if displaces_backups(options, &manifest) => {
                 let text = "it replaces the built-in plugin of that name, and writes no backups";
-                findings.warn(
-                    TOPIC,
-                    with_path(&file, text),
-                    "give the plugin another name",
-                );
+                findings.warn(TOPIC, with_path(&file, text), "give the job another name");
             }
             Ok((_, text)) => findings.ok(TOPIC, with_path(&file, text)),
             Err(error) => findings.fail(TOPIC, ErrorKind::Plugin, with_path(&file, error), ""),

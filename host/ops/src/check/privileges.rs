@@ -60,7 +60,7 @@ impl Usage {
             "meta_lease" if elects => essential(&[Update], "a node cannot lead"),
             "aedile_lease" if elects => essential(&[Insert, Update], "a node cannot lead"),
             "aedile_lease" if !self.lease_tables.is_empty() => {
-                optional(&[Insert, Update], "plugins on named leases cannot run")
+                optional(&[Insert, Update], "jobs on named leases cannot run")
             }
             // An append withdraws its own uncommitted rows if a check fails.
             "meta_log" if backend == Backend::Mariadb => {

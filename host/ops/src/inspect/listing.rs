@@ -2,7 +2,7 @@
 
 use aedile_log::NodeRecord;
 use aedile_runtime::control::is_standalone_default;
-use aedile_runtime::{HealthState, Heartbeat, JobHealth, PluginState, PluginStatus, control};
+use aedile_runtime::{HealthState, Heartbeat, JobHealth, JobReport, JobState, control};
 use aedile_state::{Mode, State};
 
 /// The built-in plugins that also have work without PicoMQ.
@@ -107,8 +107,8 @@ fn is_untouched(state: &State, name: &str) -> bool {
     }
 }
 
-fn is_in_use(plugin: &PluginStatus) -> bool {
-    plugin.state != PluginState::Disabled || plugin.error.is_some()
+fn is_in_use(plugin: &JobReport) -> bool {
+    plugin.state != JobState::Disabled || plugin.error.is_some()
 }
 
 #[cfg(test)]

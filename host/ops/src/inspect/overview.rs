@@ -4,7 +4,7 @@ use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_runtime::admission::Refusal;
 use aedile_runtime::control::Revision;
 use aedile_runtime::control::{
-    self, ClusterPlugin, Heartbeats, Jobs, Record, SHARED_LEASE, Versions, configured_run_limits,
+    self, ClusterReport, Heartbeats, Jobs, Record, SHARED_LEASE, Versions, configured_run_limits,
     why_unproven,
 };
 use aedile_runtime::{Heartbeat, LeaseStatus, Role, RunLimits, Status, WantedState};
@@ -56,7 +56,7 @@ impl Overview {
     }
 
     /// The run limits of a running plugin. Nodes do not report those of a plugin file.
-    pub fn run_limits(&self, plugin: &ClusterPlugin) -> RunLimits {
+    pub fn run_limits(&self, plugin: &ClusterReport) -> RunLimits {
         let (state, name) = (&self.view.state, &plugin.status.name);
         match plugin.status.revision {
             Some(number) if !control::uses_local_settings(state, name, number) => {
@@ -81,9 +81,9 @@ impl Overview {
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
-    pub fn versions(&self, name: &str, builtin: Option<&Record>) -> PluginVersions {
+    pub fn versions(&self, name: &str, builtin: Option<&Record>) -> JobVersions {
         let report = self.jobs.get(name).report.as_ref();
-        PluginVersions::of(&self.view.state, name, builtin, report)
+        JobVersions::of(&self.view.state, name, builtin, report)
     }
 }
 
@@ -166,7 +166,7 @@ impl NodeRole {
 
 /// A plugin's live version, and the candidate that is to replace it.
 #[derive(Clone, Debug)]
-pub struct PluginVersions {
+pub struct JobVersions {
     /// The version that ticks; `None` for a removed plugin or a plugin file.
     pub live: Option<Version>,
     /// The candidate, if there is one.
@@ -224,13 +224,13 @@ pub struct CanaryProgress {
     pub awaits_promotion: Option<String>,
 }
 
-impl PluginVersions {
+impl JobVersions {
     /// `builtin` has the local settings of a built-in plugin, and `reported` its leader's status.
     pub fn of(
         state: &State,
         name: &str,
         builtin: Option<&Record>,
-        reported: Option<&ClusterPlugin>,
+        reported: Option<&ClusterReport>,
     ) -> Self {
         let Versions {
             live, candidate, ..
@@ -259,7 +259,7 @@ impl Candidate {
         number: u64,
         record: Record,
         live: Option<&Record>,
-        reported: Option<&ClusterPlugin>,
+        reported: Option<&ClusterReport>,
         awaits_promotion: Option<String>,
     ) -> Self {
         let mut progress = CanaryProgress {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use aedile_builtins::{find_job, jobs};
 use aedile_engine::Grant;
 use aedile_runtime::JobSpec;
-use aedile_runtime::control::{self, Record, check_scope, instance_of, is_plugin_name, module_of};
+use aedile_runtime::control::{self, Record, check_scope, instance_of, is_job_name, module_of};
 use aedile_runtime::source::{SETTINGS_KEYS, SettingsError, check_keys, settings_of, warnings_of};
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
@@ -197,12 +197,7 @@ impl JobEntry {
         }
         check_keys(table, "", &[&OWN_KEYS[..], &SETTINGS_KEYS].concat())?;
         let name = text(table, "name")?.ok_or_else(|| invalid("name", "every job needs one"))?;
-        let misspelt = |error| {
-            invalid(
-                "name",
-                format!("{error}{}", respelling(name, is_plugin_name)),
-            )
-        };
+        let misspelt = |error| invalid("name", format!("{error}{}", respelling(name, is_job_name)));
         check_name(name).map_err(misspelt)?;
         let module = text(table, "module")?;
         let location = match module {

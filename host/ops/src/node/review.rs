@@ -57,7 +57,7 @@ pub(crate) fn node(node: &NodeSettings, view: &View, leases: Option<&[LeaseStatu
             .iter()
             .filter(|name| needs_api(state, name))
         {
-            let text = format!("the plugin `{plugin}` has grants that fail without PicoMQ's API");
+            let text = format!("the job `{plugin}` has grants that fail without PicoMQ's API");
             findings.warn("plugins", text, "set --picomq-url on every node");
         }
     }

@@ -1,7 +1,7 @@
 //! The state of the archive, as the nodes report it.
 
 use aedile_log::NodeRecord;
-use aedile_runtime::{ArchiveHealth, Heartbeat, PluginState, Role, Status};
+use aedile_runtime::{ArchiveHealth, Heartbeat, JobState, Role, Status};
 use serde::Serialize;
 
 use crate::change::rollout;
@@ -81,7 +81,7 @@ impl BackupStatus {
         let plugin = node
             .plugins
             .iter()
-            .find(|plugin| plugin.name == BACKUP_PLUGIN && plugin.state != PluginState::Disabled)?;
+            .find(|plugin| plugin.name == BACKUP_PLUGIN && plugin.state != JobState::Disabled)?;
         let gauge = |name| plugin.metrics.get(name).copied();
         Some(Self {
             current_at: gauge("current_at_seconds")

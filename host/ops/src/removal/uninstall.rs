@@ -227,11 +227,7 @@ fn warnings(view: &View) -> Vec<String> {
             "parked object",
             "left to PicoMQ's cleaner; see `aedile parked list`",
         ),
-        (
-            plugin_keys,
-            "key",
-            "written by plugins and lost with the rest",
-        ),
+        (plugin_keys, "key", "written by jobs and lost with the rest"),
     ]
     .into_iter()
     .filter(|(count, ..)| *count > 0)

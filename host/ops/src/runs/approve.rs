@@ -33,7 +33,7 @@ impl Editor<'_> {
         if requested.is_err()
             && let Err(error) = delete_keys(self.log, &[key]).await
         {
-            tracing::warn!(%error, plugin = self.name, "the approval stays for the plugin's next run");
+            tracing::warn!(%error, plugin = self.name, "the approval stays for the job's next run");
         }
         requested
     }

@@ -15,7 +15,7 @@ pub use aedile_runtime::control::{Declared, RequestedRun, RunState, WaitKind, Wa
 use aedile_runtime::{Heartbeat, control};
 pub use requested::{RequestPage, RunTarget, follow_request, request_page};
 pub use retry::{Retried, Retry};
-pub use search::{RunSearch, known_plugins};
+pub use search::{RunSearch, known_jobs};
 
 pub use self::approve::{approve, held, held_in_group};
 pub use self::held::HeldRun;
@@ -66,7 +66,7 @@ impl RunFeed {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub async fn plugin_exists(&self) -> Result<bool, Error> {
+    pub async fn job_exists(&self) -> Result<bool, Error> {
         let name = &self.plugin;
         let nodes = self.reader.nodes().await?;
         let mut heartbeats = nodes.iter().map(Heartbeat::of);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, UnixMillis};
 use aedile_log::{Condition, Log, RowKind, RunHistory, RunRecord};
 use aedile_runtime::control::{
-    self, RequestFilter, RequestedRun, RunState, Tables, awaits_approval, cancel_run, plugin_of,
+    self, RequestFilter, RequestedRun, RunState, Tables, awaits_approval, cancel_run, job_of,
     resume_run,
 };
 use aedile_runtime::runs::Run;
@@ -323,7 +323,7 @@ pub async fn request_page(log: &Log, filter: RequestFilter<'_>) -> Result<Reques
 
 /// Whether the text has the form of a requested run's id.
 pub fn is_id(text: &str) -> bool {
-    plugin_of(text).is_some()
+    job_of(text).is_some()
 }
 
 /// Requests a run unless it exists, and waits up to `timeout` for its result. Meanwhile `observer`

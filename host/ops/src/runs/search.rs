@@ -8,7 +8,7 @@ use aedile_log::{Condition, LogError, NodeRecord, RowKind, RunHistory, RunRecord
 use aedile_runtime::runs::Choice;
 use aedile_runtime::{Heartbeat, RunDetail, RunOutcome, is_run};
 
-/// How many of the newest runs contribute to [`known_plugins`].
+/// How many of the newest runs contribute to [`known_jobs`].
 const RECENT_RUNS: usize = 200;
 
 /// The outcomes that are not failures in themselves.
@@ -127,15 +127,15 @@ pub(crate) async fn latest_entries(
     plugin: &str,
     limit: usize,
 ) -> Result<Vec<RunRecord>, LogError> {
-    let of_plugin = RowKind::Runs(Some(plugin)).all();
-    history.newest(of_plugin, limit).await
+    let of_job = RowKind::Runs(Some(plugin)).all();
+    history.newest(of_job, limit).await
 }
 
 /// The plugins that nodes report or that have run lately, and `wanted` if it has ever run.
 ///
 /// # Errors
 /// The database fails.
-pub async fn known_plugins(
+pub async fn known_jobs(
     history: RunHistory<'_>,
     nodes: &[NodeRecord],
     wanted: &str,

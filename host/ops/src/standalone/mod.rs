@@ -30,7 +30,7 @@ pub(crate) const UNDECIDED: &str = "only Aedile has used this database, so it ge
     default its log is never truncated";
 /// The advice for such a database, unless a cluster has left data or backups in its store.
 pub(crate) const CHOOSE: &str =
-    "to run without PicoMQ, start a node with --standalone; plugins and keys are kept";
+    "to run without PicoMQ, start a node with --standalone; jobs and keys are kept";
 
 /// The advice for [`StoreUse::Id`].
 pub(crate) const UNLESS_ABANDONED: &str = "use that cluster's database, or an empty store. Delete \
@@ -78,14 +78,14 @@ pub(crate) fn is_new(state: &State) -> bool {
 
 /// What [`StoreUse::Id`] means for a database that is not standalone.
 pub(crate) fn foreign_id(plugins: Option<&str>) -> String {
-    let plugins = plugins.map_or_else(String::new, |key| format!(", its plugins, such as {key}"));
+    let plugins = plugins.map_or_else(String::new, |key| format!(", its jobs, such as {key}"));
     format!("the store has the id of another cluster in {CLUSTER_ID_KEY}{plugins}, and no backup")
 }
 
 /// What [`StoreUse::Plugins`] means for a new database.
 pub(crate) fn foreign_plugins(key: &str) -> String {
     format!(
-        "the database is new, but the store has the plugins of another, such as {key}, and no backup"
+        "the database is new, but the store has the jobs of another, such as {key}, and no backup"
     )
 }
 

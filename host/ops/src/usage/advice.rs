@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_log::{LogError, NodeRecord, Reader};
 use aedile_runtime::compat::{LeasePolicy, picomq_lease};
 use aedile_runtime::{
-    Heartbeat, LeaseStatus, OrphanDelays, OrphanOptions, PluginState, Role, control,
+    Heartbeat, JobState, LeaseStatus, OrphanDelays, OrphanOptions, Role, control,
 };
 use aedile_state::State;
 
@@ -103,7 +103,7 @@ impl<'a> Advisor<'a> {
             ),
             (
                 needs_dialect && !self.state.is_dialect_confirmed(),
-                "the optional plugins wait until a running node has verified the dialect against \
+                "the optional jobs wait until a running node has verified the dialect against \
                  PicoMQ's next snapshot",
             ),
         ];
@@ -236,5 +236,5 @@ impl<'a> Advisor<'a> {
 fn runs(node: &NodeRecord, plugin: &str) -> bool {
     Heartbeat::of(node)
         .plugin(plugin)
-        .is_some_and(|plugin| plugin.state != PluginState::Disabled)
+        .is_some_and(|plugin| plugin.state != JobState::Disabled)
 }

@@ -37,7 +37,7 @@ impl<'a> Former<'a> {
         lost: impl IntoIterator<Item = Command>,
     ) -> Self {
         let of_request = |command| match command {
-            Command::PutKvIfAbsent { key, value } if queue::plugin_of_key(&key).is_some() => {
+            Command::PutKvIfAbsent { key, value } if queue::job_of_key(&key).is_some() => {
                 Some((key, value))
             }
             _ => None,
@@ -113,7 +113,7 @@ pub(crate) fn consequences(former: &Former<'_>, current: &State) -> Consequences
             add(&plugin, Decision::Revision(Box::new(record)));
         }
     }
-    for plugin in plugins_with_lost_edits(former.state, current) {
+    for plugin in jobs_with_lost_edits(former.state, current) {
         add(plugin, Decision::KeyEdit);
     }
     for request in requests(current) {
@@ -225,7 +225,7 @@ fn is_automatic(record: &Record) -> bool {
         && !record.why.is_empty()
 }
 
-fn plugins_with_lost_edits<'a>(former: &'a State, current: &State) -> BTreeSet<&'a str> {
+fn jobs_with_lost_edits<'a>(former: &'a State, current: &State) -> BTreeSet<&'a str> {
     let lost = former.kv_scan(EDITS, None).filter_map(|(key, _)| {
         let (plugin, _) = key[EDITS.len()..].split_once('/')?;
         let later = current

@@ -17,7 +17,7 @@ use crate::model::error::chain;
 use crate::model::orphan::Orphan;
 
 /// What the live backend needs to know about the plugins that are currently loaded.
-pub(crate) trait PluginLookup: std::fmt::Debug + Send + Sync {
+pub(crate) trait JobLookup: std::fmt::Debug + Send + Sync {
     /// The version for metric labels; empty for the runtime's own writes.
     fn version(&self, plugin: &str) -> String;
 
@@ -40,7 +40,7 @@ pub(crate) struct Live {
     pub(crate) catch_up: Duration,
     /// Identifies the term in fenced writes.
     pub(crate) fence: Fence,
-    pub(crate) plugins: Box<dyn PluginLookup>,
+    pub(crate) plugins: Box<dyn JobLookup>,
 }
 
 impl Live {

@@ -37,7 +37,7 @@ pub(crate) use dry::{Dry, Effects, TestDatabases, World};
 pub(crate) use dry_answers::{Answers, Evidence};
 pub(crate) use dry_streams::SimulatedStream;
 pub(crate) use effect::{Effect, Mode, Simulated, fingerprint};
-pub(crate) use live::{Live, PluginLookup, fence};
+pub(crate) use live::{JobLookup, Live, fence};
 
 /// Why a backend could not serve a call.
 #[derive(Clone, Debug, PartialEq, Eq)]

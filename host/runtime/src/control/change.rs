@@ -110,7 +110,7 @@ impl Current {
                 revision.record.who, revision.number
             ),
             None => format!(
-                "there is no plugin `{name}`, deployed or built in; see `aedile plugin list`. \
+                "there is no job `{name}`, deployed or built in; see `aedile plugin list`. \
                  To change a plugin in a node's plugin directory, edit its settings file"
             ),
         }))
@@ -221,7 +221,7 @@ pub fn prepare_rollback(
         ));
     }
     if !record.spec.enabled {
-        notes.push("the plugin stays disabled".to_owned());
+        notes.push("the job stays disabled".to_owned());
     }
     Ok(Rollback {
         previous: number,

@@ -19,7 +19,7 @@ pub fn instance_of(name: &str) -> Option<&str> {
 }
 
 /// Whether a plugin or an instance can have this name. Both have the same limit on their length.
-pub fn is_plugin_name(name: &str) -> bool {
+pub fn is_job_name(name: &str) -> bool {
     match name.split_once(SEPARATOR) {
         None => is_name(name),
         Some((module, suffix)) => !suffix.is_empty() && is_name(&format!("{module}-{suffix}")),
@@ -36,7 +36,7 @@ pub fn instance_name(module: &str, instance: &str) -> Result<String, String> {
         "{prefix}{}",
         instance.strip_prefix(&prefix).unwrap_or(instance)
     );
-    if is_plugin_name(&name) {
+    if is_job_name(&name) {
         return Ok(name);
     }
     Err(format!(
@@ -59,6 +59,6 @@ mod tests {
         for given in ["", ".", "EU", "a/b", "other.eu", "a b", &"x".repeat(61)] {
             assert!(instance_name("job", given).is_err(), "{given}");
         }
-        assert!(!is_plugin_name(".eu"));
+        assert!(!is_job_name(".eu"));
     }
 }

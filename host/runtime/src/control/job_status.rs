@@ -14,13 +14,13 @@ use super::rollback::is_on_probation;
 use super::waiting::{self, WaitReason};
 use super::{Revision, SHARED_LEASE, revision};
 use crate::model::heartbeat::Heartbeat;
-use crate::model::status::{LeaseStatus, PluginState, PluginStatus, Role, Status, is_gone};
+use crate::model::status::{JobReport, JobState, LeaseStatus, Role, Status, is_gone};
 
 /// All that is known about one job. Commands and the API show parts of it.
 #[derive(Clone, Debug, Default)]
 pub struct JobStatus {
     /// The report of the node that knows it best; `None` if no running node has it.
-    pub report: Option<ClusterPlugin>,
+    pub report: Option<ClusterReport>,
     /// Its health; `None` once it has been removed.
     pub health: Option<JobHealth>,
 }
@@ -60,7 +60,7 @@ impl Jobs {
     }
 
     /// The reports, by name.
-    pub fn reports(&self) -> impl Iterator<Item = &ClusterPlugin> {
+    pub fn reports(&self) -> impl Iterator<Item = &ClusterReport> {
         self.0.values().filter_map(|job| job.report.as_ref())
     }
 
@@ -73,8 +73,8 @@ impl Jobs {
 
 /// A plugin's status on the node that holds its lease.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct ClusterPlugin {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = ClusterPlugin))]
+pub struct ClusterReport {
     /// The node that reported the status.
     pub node: String,
     /// Whether that node holds the plugin's lease. If not, no node is known to run the plugin.
@@ -83,7 +83,7 @@ pub struct ClusterPlugin {
     #[cfg_attr(feature = "openapi", schema(required))]
     pub seen: Option<i64>,
     /// The status on that node.
-    pub status: PluginStatus,
+    pub status: JobReport,
     /// What its next run waits for, other than the time in `status.next`.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub waits_for: Option<WaitReason>,
@@ -135,7 +135,7 @@ impl<'a> Heartbeats<'a> {
     }
 
     /// The best report on each job of the running nodes, by name.
-    pub fn reports(self) -> Vec<ClusterPlugin> {
+    pub fn reports(self) -> Vec<ClusterReport> {
         let heartbeats: Vec<_> = self.nodes.iter().map(Heartbeat::of).collect();
         let reporters = self.reporters(&heartbeats);
         let leaders = self.leaders(&reporters);
@@ -147,18 +147,18 @@ impl<'a> Heartbeats<'a> {
                 let leads = leader == Some(&&node.holder);
                 // A leader knows every deployment, so another node can only add one that was removed.
                 if leads || leader.is_none() || job.wanted.is_none() || reporter.seen.is_none() {
-                    reports.push(ClusterPlugin {
+                    reports.push(ClusterReport {
                         node: node.node.clone(),
                         leads,
                         seen: reporter.seen,
                         stores_health: reporter.stores_health,
                         status: job.clone(),
-                        waits_for: waiting::of_plugin(job, &node.problems, leads, self.leases),
+                        waits_for: waiting::of_job(job, &node.problems, leads, self.leases),
                     });
                 }
             }
         }
-        reports.sort_by_cached_key(ClusterPlugin::rank);
+        reports.sort_by_cached_key(ClusterReport::rank);
         reports.dedup_by(|later, best| later.status.name == best.status.name);
         reports
     }
@@ -206,12 +206,12 @@ impl<'a> Heartbeats<'a> {
     }
 }
 
-impl ClusterPlugin {
+impl ClusterReport {
     /// Sorts by job, with its best report first.
     fn rank(&self) -> impl Ord + use<> {
         let status = &self.status;
         let revision = status.wanted.as_ref().map(|wanted| wanted.number);
-        let is_loaded = status.state != PluginState::Absent;
+        let is_loaded = status.state != JobState::Absent;
         let last_tick = status.last.as_ref().map(|last| last.started);
         let quality = (self.leads, revision, is_loaded, last_tick);
         (status.name.clone(), Reverse(quality), self.node.clone())
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn health_that_follows_a_heartbeat_leaves_out_a_tick_with_an_input() {
         for (is_outside_health, expected) in [(false, HealthState::Ok), (true, HealthState::New)] {
-            let job = PluginStatus {
+            let job = JobReport {
                 name: "job".to_owned(),
                 last: Some(LastTick {
                     started: 5,
@@ -249,7 +249,7 @@ mod tests {
                     is_outside_health,
                     ..LastTick::default()
                 }),
-                ..PluginStatus::default()
+                ..JobReport::default()
             };
             let leader = Status {
                 role: Role::Holder,

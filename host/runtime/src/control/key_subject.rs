@@ -2,7 +2,7 @@
 
 use super::PREFIX;
 use super::read::PRUNED_PREFIX;
-use super::requested::plugin_of;
+use super::requested::job_of;
 use super::requested::queue::{BY_ID, RETRIES};
 
 /// The part of the control range where plugins have their keys.
@@ -21,7 +21,7 @@ pub(crate) enum Topic {
 /// of record needs no entry here.
 pub(crate) fn subject(key: &str) -> Option<(&str, Topic)> {
     if let Some(id) = BY_ID.iter().find_map(|prefix| key.strip_prefix(prefix)) {
-        return Some((plugin_of(id)?, Topic::Requests));
+        return Some((job_of(id)?, Topic::Requests));
     }
     let (kind, rest) = key.strip_prefix("aedile/")?.split_once('/')?;
     let (plugin, rest) = rest.split_once('/').unwrap_or((rest, ""));
@@ -35,7 +35,7 @@ pub(crate) fn subject(key: &str) -> Option<(&str, Topic)> {
     } else {
         return None;
     };
-    super::is_plugin_name(plugin).then_some((plugin, topic))
+    super::is_job_name(plugin).then_some((plugin, topic))
 }
 
 #[cfg(test)]

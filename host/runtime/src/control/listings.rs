@@ -6,12 +6,12 @@ use aedile_engine::Grant;
 use serde::{Deserialize, Serialize};
 
 use super::NodeConfig;
-use super::pattern::PluginPattern;
+use super::pattern::JobPattern;
 
 /// A longer list is left out, because MariaDB limits a heartbeat to 64 KiB.
 const MAX_REPORTED_BYTES: usize = 2 << 10;
 
-type Patterns = BTreeSet<PluginPattern>;
+type Patterns = BTreeSet<JobPattern>;
 
 /// The plugins that have an entry for each service. `None` is a list that is too long to report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,20 +6,20 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::instance::{instance_of, module_of};
-use super::{is_name, is_plugin_name};
+use super::{is_job_name, is_name};
 
 const INSTANCES: &str = ".*";
 
 /// One plugin's name, or `NAME.*` for the instances of a module.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct PluginPattern(String);
+pub(crate) struct JobPattern(String);
 
-impl PluginPattern {
+impl JobPattern {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         match text.strip_suffix(INSTANCES) {
             Some(module) => is_name(module).then(|| Self(text.to_owned())),
-            None => is_plugin_name(text).then(|| Self(text.to_owned())),
+            None => is_job_name(text).then(|| Self(text.to_owned())),
         }
     }
 
@@ -31,11 +31,11 @@ impl PluginPattern {
             .filter(|item| !item.is_empty());
         let parse = |(position, item): (usize, &str)| {
             Self::parse(item).ok_or_else(|| {
-            format!(
-                "item {position} is neither a plugin's name nor NAME.* for a module's instances; \
+                format!(
+                    "item {position} is neither a job's name nor NAME.* for a module's instances; \
                      separate items with commas"
-            )
-        })
+                )
+            })
         };
         (1..).zip(items).map(parse).collect()
     }
@@ -53,7 +53,7 @@ impl PluginPattern {
     }
 }
 
-impl fmt::Display for PluginPattern {
+impl fmt::Display for JobPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn a_pattern_stays_within_its_module() {
         let matched = |text| {
-            let pattern = PluginPattern::parse(text).unwrap();
+            let pattern = JobPattern::parse(text).unwrap();
             let mut plugins = vec!["job", "job.eu", "job.us", "jobs.eu", "other.job"];
             plugins.retain(|plugin| pattern.matches(plugin));
             plugins
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(matched("job.eu"), ["job.eu"]);
         assert_eq!(matched("job.*"), ["job.eu", "job.us"]);
         for text in ["", "*", ".*", "job*", "job.e*", "job.eu.*", "*.eu", "Job"] {
-            assert_eq!(PluginPattern::parse(text), None, "{text}");
+            assert_eq!(JobPattern::parse(text), None, "{text}");
         }
     }
 }

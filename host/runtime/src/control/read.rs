@@ -5,7 +5,7 @@ use aedile_state::{State, keys_descending};
 
 use super::approval::is_approved;
 use super::stored::{self, Annex};
-use super::{Action, PREFIX, Record, VERSION, is_plugin_name, revision_key, upgrade};
+use super::{Action, PREFIX, Record, VERSION, is_job_name, revision_key, upgrade};
 use crate::model::not_exercised::NotExercised;
 
 /// Key prefix of the markers `<name>/NNNNNNNNNN`, below which revisions have been pruned.
@@ -71,7 +71,7 @@ pub fn names(state: &State) -> Vec<String> {
             continue;
         };
         let revisions = format!("{PREFIX}{name}/rev/");
-        if is_plugin_name(name) && state.kv_scan(&revisions, None).next().is_some() {
+        if is_job_name(name) && state.kv_scan(&revisions, None).next().is_some() {
             names.push(name.to_owned());
         }
         // `0` follows `/` in ASCII, so this skips the plugin's remaining keys.

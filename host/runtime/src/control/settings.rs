@@ -182,7 +182,7 @@ pub fn check_prefix(prefix: &str) -> Result<(), String> {
         || (prefix.starts_with("aedile/") && !prefix.starts_with("aedile/kv/"))
     {
         return Err(format!(
-            "`{}` overlaps the control range `aedile/`, which no plugin may write",
+            "`{}` overlaps the control range `aedile/`, which no job may write",
             prefix.escape_debug()
         ));
     }

@@ -8,7 +8,7 @@ use super::Record;
 use crate::model::spec::JobSpec;
 
 /// Ends the report of a load failure if the node therefore runs no version.
-pub const NO_STAND_IN: &str = "; no earlier version runs meanwhile, because the plugin can delete or \
+pub const NO_STAND_IN: &str = "; no earlier version runs meanwhile, because the job can delete or \
     send, and had another configuration";
 
 /// What a version does, as far as its settings show.

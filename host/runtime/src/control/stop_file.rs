@@ -50,7 +50,7 @@ impl StopList {
         let has_contents =
             std::fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0);
         let (names, effect) = if is_closed && has_contents {
-            (ALL, "cannot be read, so it stops every plugin")
+            (ALL, "cannot be read, so it stops every job")
         } else {
             ("", "is ignored")
         };
@@ -74,11 +74,11 @@ impl StopList {
                 .split([' ', '\t', ',', '\r'])
                 .filter(|name| !name.is_empty())
             {
-                if name == ALL || crate::control::is_plugin_name(name) {
+                if name == ALL || crate::control::is_job_name(name) {
                     stops.names.insert(name.to_owned());
                 } else {
                     stops.problem = Some(format!(
-                        "the stop file contains `{}`, which is not a valid plugin name; write \
+                        "the stop file contains `{}`, which is not a valid job name; write \
                          one name per line, or * for all",
                         aedile_engine::sanitize_to(name, 64)
                     ));
@@ -165,7 +165,7 @@ fn log_changes(before: &StopList, now: &StopList) {
     if before.names != now.names {
         let names: Vec<&str> = now.names.iter().map(String::as_str).collect();
         if names.is_empty() {
-            tracing::warn!("the stop file no longer stops any plugin")
+            tracing::warn!("the stop file no longer stops any job")
         } else {
             tracing::warn!(plugins = names.join(", "), "stopped by the stop file")
         }

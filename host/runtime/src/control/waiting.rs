@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::job_status::ClusterPlugin;
+use super::job_status::ClusterReport;
 use super::{RequestedRun, RunState, SHARED_LEASE};
 use crate::model::report::Problem;
-use crate::model::status::{LeaseStatus, PluginState, PluginStatus, WantedState};
+use crate::model::status::{JobReport, JobState, LeaseStatus, WantedState};
 use crate::model::timetable::ON_DEMAND;
 use crate::model::wait::{Wait, WaitCause};
 
@@ -66,13 +66,13 @@ fn reason(kind: WaitKind, text: impl Into<String>) -> WaitReason {
 
 /// What a plugin's next run waits for, other than its scheduled time. `leads` says whether the node
 /// that reported `status` and `problems` holds the plugin's lease.
-pub(super) fn of_plugin(
-    status: &PluginStatus,
+pub(super) fn of_job(
+    status: &JobReport,
     problems: &[Problem],
     leads: bool,
     leases: &[LeaseStatus],
 ) -> Option<WaitReason> {
-    if status.state == PluginState::Disabled && status.is_from_file() {
+    if status.state == JobState::Disabled && status.is_from_file() {
         return Some(file_obstacle(status, problems));
     }
     if let Some(obstacle) = obstacle(status, leads, leases) {
@@ -89,8 +89,8 @@ pub(super) fn of_plugin(
     }
     match status.state {
         _ if status.schedule == ON_DEMAND => Some(reason(WaitKind::Request, "a request")),
-        PluginState::Backoff => Some(reason(WaitKind::Retry, "the end of its backoff")),
-        PluginState::Quarantined => Some(reason(WaitKind::Retry, "the end of its quarantine")),
+        JobState::Backoff => Some(reason(WaitKind::Retry, "the end of its backoff")),
+        JobState::Quarantined => Some(reason(WaitKind::Retry, "the end of its quarantine")),
         _ => None,
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn of_plugin(
 pub(super) fn of_request(
     request: &RequestedRun,
     first: Option<&str>,
-    plugin: Option<&ClusterPlugin>,
+    plugin: Option<&ClusterReport>,
     leases: &[LeaseStatus],
 ) -> Option<WaitReason> {
     if request.state == RunState::Running {
@@ -114,11 +114,11 @@ pub(super) fn of_request(
         );
         return Some(reason(WaitKind::Resume, text));
     }
-    let Some(ClusterPlugin {
+    let Some(ClusterReport {
         status, waits_for, ..
     }) = plugin
     else {
-        let text = "a node that has the plugin; see `aedile status`";
+        let text = "a node that has the job; see `aedile status`";
         return Some(
             freeze(SHARED_LEASE, leases).unwrap_or_else(|| reason(WaitKind::Leader, text)),
         );
@@ -142,23 +142,23 @@ pub(super) fn of_request(
 }
 
 /// What keeps a plugin from ticking at all.
-fn obstacle(status: &PluginStatus, leads: bool, leases: &[LeaseStatus]) -> Option<WaitReason> {
+fn obstacle(status: &JobReport, leads: bool, leases: &[LeaseStatus]) -> Option<WaitReason> {
     let name = &status.name;
     let lease = status.lease.as_deref().unwrap_or(SHARED_LEASE);
     match status.state {
-        PluginState::Absent => Some(rollout(status).unwrap_or_else(|| {
+        JobState::Absent => Some(rollout(status).unwrap_or_else(|| {
             let text = format!("a version that can run; see `aedile plugin show {name}`");
             reason(WaitKind::Deploy, text)
         })),
         // A version that exceeds the latest revision's grants is disabled too.
-        PluginState::Disabled => Some(rollout(status).unwrap_or_else(|| {
-            let text = format!("the plugin to be enabled: aedile plugin enable {name}");
+        JobState::Disabled => Some(rollout(status).unwrap_or_else(|| {
+            let text = format!("the job to be enabled: aedile plugin enable {name}");
             reason(WaitKind::Enable, text)
         })),
         _ if !leads => Some(freeze(lease, leases).unwrap_or_else(|| leader(lease, leases))),
-        PluginState::Stopped => Some(reason(
+        JobState::Stopped => Some(reason(
             WaitKind::Enable,
-            "the plugin's removal from the leader's stop file",
+            "the job's removal from the leader's stop file",
         )),
         _ => None,
     }
@@ -166,7 +166,7 @@ fn obstacle(status: &PluginStatus, leads: bool, leases: &[LeaseStatus]) -> Optio
 
 /// Why a plugin from a directory is disabled. A refused settings file does that only if it takes a
 /// right away.
-fn file_obstacle(status: &PluginStatus, problems: &[Problem]) -> WaitReason {
+fn file_obstacle(status: &JobReport, problems: &[Problem]) -> WaitReason {
     let file = &status.origin;
     match problems.iter().find(|problem| problem.origin == *file) {
         Some(problem) => reason(
@@ -174,14 +174,14 @@ fn file_obstacle(status: &PluginStatus, problems: &[Problem]) -> WaitReason {
             format!("a missing grant: {}", problem.text),
         ),
         None => {
-            let text = format!("the plugin to be enabled in the settings file of {file}");
+            let text = format!("the job to be enabled in the settings file of {file}");
             reason(WaitKind::Enable, text)
         }
     }
 }
 
 /// What keeps the latest revision from running.
-fn rollout(status: &PluginStatus) -> Option<WaitReason> {
+fn rollout(status: &JobReport) -> Option<WaitReason> {
     let wanted = status.wanted.as_ref()?;
     let number = wanted.number;
     match &wanted.state {
@@ -200,11 +200,11 @@ fn rollout(status: &PluginStatus) -> Option<WaitReason> {
         WantedState::Canary {
             awaits_promotion: Some(cause),
             ..
-        } if status.state == PluginState::Absent => Some(reason(
+        } if status.state == JobState::Absent => Some(reason(
             WaitKind::Canary,
             super::unproven::awaited_promotion(&status.name, cause),
         )),
-        WantedState::Canary { done, of, .. } if status.state == PluginState::Absent => {
+        WantedState::Canary { done, of, .. } if status.state == JobState::Absent => {
             let progress = (status.error.clone()).unwrap_or_else(|| format!("{done} of {of} runs"));
             let text = format!("the promotion of revision {number}: {progress}");
             Some(reason(WaitKind::Canary, text))
@@ -214,7 +214,7 @@ fn rollout(status: &PluginStatus) -> Option<WaitReason> {
 }
 
 /// A run that is requested after a change is meant for the changed plugin.
-fn loading(status: &PluginStatus) -> Option<WaitReason> {
+fn loading(status: &JobReport) -> Option<WaitReason> {
     let wanted = status.wanted.as_ref()?;
     matches!(wanted.state, WantedState::Fetching | WantedState::Compiling).then(|| {
         let text = format!("the leader to load revision {}", wanted.number);
@@ -240,7 +240,7 @@ fn leader(lease: &str, leases: &[LeaseStatus]) -> WaitReason {
         .iter()
         .any(|row| row.name == lease && row.holder.is_some())
     {
-        format!("a leader of the lease `{lease}` that has the plugin; see `aedile status`")
+        format!("a leader of the lease `{lease}` that has the job; see `aedile status`")
     } else {
         format!("a leader of the lease `{lease}`; see `aedile status`")
     };

@@ -12,7 +12,7 @@ use super::lost_commits::current_wait;
 use super::read::{first_number, read};
 use super::stored::Annex;
 use super::{
-    Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_plugin_name,
+    Action, ChangeError, Damaged, MAX_RECORD_BYTES, MAX_REVISION, Record, Revision, is_job_name,
     latest, latest_number, repetition, revision, revision_key, uses_local_settings,
 };
 use crate::model::not_exercised::NotExercised;
@@ -46,7 +46,7 @@ pub enum ControlError {
     Log(#[from] LogError),
     /// The plugin name is invalid.
     #[error(
-        "`{0}` is not a valid plugin name: use 1 to 64 characters of a-z, 0-9 and `-`, \
+        "`{0}` is not a valid job name: use 1 to 64 characters of a-z, 0-9 and `-`, \
          beginning with a letter. An instance adds a dot and more of those characters"
     )]
     Name(String),
@@ -124,7 +124,7 @@ pub async fn write_revision(
     mut record: Record,
     options: WriteOptions<'_>,
 ) -> Result<WriteOutcome, ControlError> {
-    if !is_plugin_name(name) {
+    if !is_job_name(name) {
         return Err(ControlError::Name(name.escape_debug().to_string()));
     }
     // The revision must not follow one that the database loses meanwhile.

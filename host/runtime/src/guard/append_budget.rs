@@ -68,7 +68,7 @@ impl AppendBudgets {
         let left = self.capacity - bucket.spent;
         if bytes > left {
             return Err(format!(
-                "the plugin tried to append {bytes} bytes to the metadata log, with {left} left \
+                "the job tried to append {bytes} bytes to the metadata log, with {left} left \
                  of the {} that it may append per {}; write less, or raise --append-bytes",
                 self.capacity,
                 humantime::format_duration(REFILL)

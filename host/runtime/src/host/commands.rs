@@ -172,7 +172,7 @@ fn spare_picomq_key(state: &State, key: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the key `{}` belongs to PicoMQ and cannot be changed by a plugin",
+        "the key `{}` belongs to PicoMQ and cannot be changed by a job",
         key.escape_debug()
     ))
 }

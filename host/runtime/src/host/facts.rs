@@ -10,7 +10,7 @@ use aedile_state::State;
 use serde_json::json;
 
 use super::view::virtual_keys;
-use crate::backend::services::Assumptions;
+use crate::backend::services::{Assumptions, Services};
 use crate::control::archiving;
 use crate::control::earlier::{self, Releases};
 
@@ -33,10 +33,11 @@ impl Facts {
         key: &str,
         plugin: &str,
         state: &State,
+        services: &Services,
         assumptions: &Assumptions,
     ) -> Option<&State> {
         if key.starts_with(ARCHIVED_TABLES) {
-            let build = || archived_tables(plugin, state, assumptions);
+            let build = || archived_tables(plugin, state, services, assumptions);
             Some(self.archived_tables.get_or_init(build))
         } else if key.starts_with(LIVE_CONFIGS) {
             let build = || configs(LIVE_CONFIGS, plugin, state, Releases::All);
@@ -50,7 +51,12 @@ impl Facts {
     }
 }
 
-fn archived_tables(plugin: &str, state: &State, assumptions: &Assumptions) -> State {
+fn archived_tables(
+    plugin: &str,
+    state: &State,
+    services: &Services,
+    assumptions: &Assumptions,
+) -> State {
     let mut entries = Vec::new();
     for (job, archiving) in archiving::all(state, &assumptions.proposed_configs) {
         if job != plugin {

@@ -171,8 +171,14 @@ impl<B: Backend> PluginHost<B> {
         if key.starts_with(names::PREFIX) {
             return self.stream_names().keys();
         }
-        let (state, services) = (&self.view.state, &self.guards.services);
-        let facts = self.facts.keys_for(key, &self.plugin, state, services);
+        let (state, guards) = (&self.view.state, &self.guards);
+        let facts = self.facts.keys_for(
+            key,
+            &self.plugin,
+            state,
+            &guards.services,
+            &guards.assumptions,
+        );
         facts.unwrap_or(state)
     }
 

@@ -74,7 +74,7 @@ impl KvQuota {
         let after = (held + wanted).saturating_sub(before);
         if wanted > before && after > self.limit {
             return Err(format!(
-                "this write would grow the plugin's keys from {held} to {after} bytes, over the \
+                "this write would grow the job's keys from {held} to {after} bytes, over the \
                  limit of {}; remove unused keys or raise the limit `kv-bytes`",
                 self.limit
             ));

@@ -52,7 +52,7 @@ impl<B: Backend> PluginHost<B> {
             .join(", ");
         let names = if names.is_empty() { "none" } else { &names };
         let message = format!(
-            "the secret `{name}` is not listed for this plugin (listed: {names}); to allow it, add \
+            "the secret `{name}` is not listed for this job (listed: {names}); to allow it, add \
              \"{plugin}\" to `plugins` in [secrets.{name}] on every node"
         );
         Err(CallError::new(ErrorKind::NotConfigured, message))

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::model::activity::Activity;
 use crate::model::refusal::Refusal;
-use crate::model::status::{PluginStatus, Role, Status};
+use crate::model::status::{JobReport, Role, Status};
 use crate::model::wait::Wait;
 use crate::model::{elapsed, readable_fields};
 
@@ -65,7 +65,7 @@ struct ByJob {
 }
 
 impl ByJob {
-    fn add(&mut self, job: &PluginStatus) {
+    fn add(&mut self, job: &JobReport) {
         let name = &job.name;
         if let Some(permissions) = &job.permissions {
             self.permissions.insert(name.clone(), permissions.clone());
@@ -81,7 +81,7 @@ impl ByJob {
         }
     }
 
-    fn move_to(&mut self, job: &mut PluginStatus) {
+    fn move_to(&mut self, job: &mut JobReport) {
         job.permissions = self.permissions.remove(&job.name);
         job.canary_error = self.canary_errors.remove(&job.name);
         job.wait = self.waits.remove(&job.name);
@@ -184,7 +184,7 @@ impl Heartbeat {
     }
 
     /// The status of a plugin, if the node knows it.
-    pub fn plugin(&self, name: &str) -> Option<&PluginStatus> {
+    pub fn plugin(&self, name: &str) -> Option<&JobReport> {
         self.status
             .plugins
             .iter()
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn a_row_has_the_undocumented_fields_of_a_job_beside_the_status() {
         let mut heartbeat = Heartbeat::default();
-        heartbeat.status.plugins = vec![PluginStatus {
+        heartbeat.status.plugins = vec![JobReport {
             name: "job".to_owned(),
             last: Some(LastTick {
                 started: 5,
@@ -231,7 +231,7 @@ mod tests {
             wait: Some(Wait::address()),
             canary_error: Some("it differs".to_owned()),
             permissions: Some(Permissions::default()),
-            ..PluginStatus::default()
+            ..JobReport::default()
         }];
         let row = heartbeat.to_row().expect("JSON");
         assert_eq!(row["permissions"], json!({"job": {"grants": []}}));

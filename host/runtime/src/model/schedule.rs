@@ -18,7 +18,7 @@ pub(crate) fn check_interval(interval: Duration) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "`{}` is longer than 365 days; to run the plugin only on request, set `on-demand`",
+        "`{}` is longer than 365 days; to run the job only on request, set `on-demand`",
         humantime::format_duration(interval)
     ))
 }

@@ -36,7 +36,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
-pub enum PluginState {
+pub enum JobState {
     /// Loaded, and waiting for this node to become the leader.
     #[default]
     Ready,
@@ -243,8 +243,8 @@ pub struct LastTick {
 
 /// What one node reports about one job.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct PluginStatus {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = PluginStatus))]
+pub struct JobReport {
     /// Plugin name.
     pub name: String,
     /// Plugin version.
@@ -280,7 +280,7 @@ pub struct PluginStatus {
     pub limits: EffectiveLimits,
     /// Scheduling state.
     #[cfg_attr(feature = "openapi", schema(inline))]
-    pub state: PluginState,
+    pub state: JobState,
     /// The last tick on this node.
     #[cfg_attr(feature = "openapi", schema(required))]
     pub last: Option<LastTick>,
@@ -307,7 +307,7 @@ pub struct PluginStatus {
     pub metrics: std::collections::BTreeMap<String, f64>,
     /// What its due run waits for.
     #[serde(skip)]
-    pub(crate) wait: Option<Wait>,
+    pub wait: Option<Wait>,
     /// Why its canary fails or waits.
     #[serde(skip)]
     pub canary_error: Option<String>,
@@ -316,7 +316,7 @@ pub struct PluginStatus {
     pub permissions: Option<Permissions>,
 }
 
-impl PluginStatus {
+impl JobReport {
     /// Whether it was loaded from a plugin directory.
     pub(crate) fn is_from_file(&self) -> bool {
         self.origin.module_file().is_some()
@@ -453,7 +453,7 @@ pub struct Status {
     #[cfg_attr(feature = "openapi", schema(required))]
     pub store_notes: Vec<String>,
     /// Plugins, sorted by name.
-    pub plugins: Vec<PluginStatus>,
+    pub plugins: Vec<JobReport>,
     /// Plugins that failed to load.
     pub problems: Vec<Problem>,
     /// The contents of this node's stop file, if it exists.

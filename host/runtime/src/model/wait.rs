@@ -21,8 +21,9 @@ pub(crate) enum WaitCause {
     Pause,
 }
 
+/// What a run waits for without using an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Wait {
+pub struct Wait {
     pub(crate) cause: WaitCause,
     /// The words that follow "waits for".
     pub(crate) text: String,

@@ -5,7 +5,7 @@ use super::context::NodeContext;
 use crate::model::heartbeat::ArchiveHealth;
 use crate::model::lock;
 use crate::model::refusal::{Refusal, RefusalKind};
-use crate::model::status::{PluginState, PluginStatus, Role, Status};
+use crate::model::status::{JobReport, JobState, Role, Status};
 use crate::scheduler::backups::{BACKUP_GRANT, writes_backups};
 
 /// Whether this node would write backups as the leader.
@@ -21,29 +21,29 @@ pub(super) enum Writer {
 impl Writer {
     pub(super) fn of(context: &NodeContext, status: &Status) -> Self {
         let set = context.plugins.set.borrow().clone();
-        let writes = |plugin: &&PluginStatus| {
+        let writes = |plugin: &&JobReport| {
             let loaded = set.plugins.get(&plugin.name);
             loaded.is_some_and(|plugin| writes_backups(plugin))
         };
-        let displaces_writer = |plugin: &&PluginStatus| {
+        let displaces_writer = |plugin: &&JobReport| {
             let mut grants = set.builtins.get(&plugin.name).into_iter().flatten();
             grants.any(|grant| grant == BACKUP_GRANT)
         };
         let mut enabled =
-            (status.plugins.iter()).filter(|plugin| plugin.state != PluginState::Disabled);
+            (status.plugins.iter()).filter(|plugin| plugin.state != JobState::Disabled);
         match (enabled.clone().find(writes), enabled.find(displaces_writer)) {
-            (Some(plugin), _) if plugin.state == PluginState::Quarantined => {
-                Self::Broken(format!("the plugin `{}` is quarantined", plugin.name))
+            (Some(plugin), _) if plugin.state == JobState::Quarantined => {
+                Self::Broken(format!("the job `{}` is quarantined", plugin.name))
             }
             (Some(_), _) => Self::Ready,
             (None, Some(plugin)) if set.plugins.contains_key(&plugin.name) => {
                 Self::Broken(format!(
-                    "the plugin `{}` has replaced the built-in one, and writes no backups; rename it",
+                    "the job `{}` has replaced the built-in one, and writes no backups; rename it",
                     plugin.name
                 ))
             }
             (None, Some(plugin)) => {
-                Self::Broken(format!("the plugin `{}` is not loaded", plugin.name))
+                Self::Broken(format!("the job `{}` is not loaded", plugin.name))
             }
             (None, None) => Self::Off,
         }

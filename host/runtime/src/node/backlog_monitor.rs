@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_clock::BootInstant;
 
-use crate::model::status::{PluginState, PluginStatus, Role};
+use crate::model::status::{JobReport, JobState, Role};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
 
@@ -33,7 +33,7 @@ impl Head {
     fn observe(
         &mut self,
         entry: Option<u64>,
-        plugin: Option<&PluginStatus>,
+        plugin: Option<&JobReport>,
         now: BootInstant,
     ) -> Option<Duration> {
         self.0.take_if(|waiting| Some(waiting.entry) != entry);
@@ -45,7 +45,7 @@ impl Head {
             warn_at: now + PATIENCE,
         });
         // A plugin on a long schedule has not had its turn yet.
-        let is_scheduled = plugin.is_some_and(|plugin| plugin.state == PluginState::Waiting);
+        let is_scheduled = plugin.is_some_and(|plugin| plugin.state == JobState::Waiting);
         if now < waiting.warn_at || (is_scheduled && ticks == waiting.ticks) {
             return None;
         }
@@ -117,10 +117,10 @@ mod tests {
             (2000, None, 5, None),
             (2010, Some(2), 6, None),
         ] {
-            let plugin = PluginStatus {
-                state: PluginState::Waiting,
+            let plugin = JobReport {
+                state: JobState::Waiting,
                 ticks,
-                ..PluginStatus::default()
+                ..JobReport::default()
             };
             let now = BootInstant::from_boot(Duration::from_secs(seconds));
             let waited = head.observe(entry, Some(&plugin), now);

@@ -26,8 +26,8 @@ use crate::model::heartbeat::ArchiveHealth;
 use crate::model::options::RuntimeOptions;
 use crate::model::schedule::FailurePolicy;
 use crate::model::watchdog::Watchdog;
-use crate::scheduler::PluginStats;
-use crate::source::PluginSet;
+use crate::scheduler::JobStats;
+use crate::source::JobSet;
 use crate::tasks::TermTasks;
 use crate::tasks::health::HealthCache;
 
@@ -46,13 +46,13 @@ pub(crate) struct Dependencies {
 /// The plugins on this node.
 #[derive(Debug)]
 pub(crate) struct Plugins {
-    pub(crate) set: Arc<watch::Sender<Arc<PluginSet>>>,
+    pub(crate) set: Arc<watch::Sender<Arc<JobSet>>>,
     pub(crate) stops: Arc<watch::Sender<Arc<StopList>>>,
-    pub(crate) stats: Arc<PluginStats>,
+    pub(crate) stats: Arc<JobStats>,
 }
 
 impl Plugins {
-    fn new(deps: &Dependencies, set: PluginSet) -> Self {
+    fn new(deps: &Dependencies, set: JobSet) -> Self {
         let options = &deps.options;
         let policy = FailurePolicy {
             failures: options.failures,
@@ -64,14 +64,14 @@ impl Plugins {
         Self {
             set: Arc::new(watch::Sender::new(Arc::new(set))),
             stops: Arc::new(watch::Sender::new(Arc::new(stops))),
-            stats: Arc::new(PluginStats::new(deps.clock.clone(), policy)),
+            stats: Arc::new(JobStats::new(deps.clock.clone(), policy)),
         }
     }
 
     /// The plugins under the shared lease that neither the stop file nor a later revision stops. If
     /// `only` names any, the others are left out.
-    pub(crate) fn for_single_pass(&self, state: &State, only: &[String]) -> PluginSet {
-        let mut set = PluginSet::clone(&self.set.borrow());
+    pub(crate) fn for_single_pass(&self, state: &State, only: &[String]) -> JobSet {
+        let mut set = JobSet::clone(&self.set.borrow());
         let stops = self.stops.borrow().clone();
         set.plugins.retain(|name, loaded| {
             let is_stopped = stops.stops(name) || is_withdrawn(state, name, loaded.revision);
@@ -118,7 +118,7 @@ impl NodeContext {
     pub(crate) fn new(
         deps: Dependencies,
         leases: LeaseState,
-        set: PluginSet,
+        set: JobSet,
         tries: RetryPolicy,
     ) -> Arc<Self> {
         let clock_guard = Arc::<ClockGuard>::default();

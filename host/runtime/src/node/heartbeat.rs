@@ -14,7 +14,7 @@ use crate::control::listings::Listings;
 use crate::model::activity::Activity;
 use crate::model::error::chain;
 use crate::model::heartbeat::Heartbeat;
-use crate::model::status::{PluginState, Role, Status, StopFile, WantedState};
+use crate::model::status::{JobState, Role, Status, StopFile, WantedState};
 use crate::model::timetable::zone_rules;
 use crate::model::wait::WaitCause;
 use crate::node::activity_row::{ActivityReport, ActivityRow};
@@ -56,7 +56,7 @@ struct Summary {
     /// A database that has lost rows may have lost the last heartbeat too.
     reloads: u64,
     named_leases: Vec<(String, Role, u64)>,
-    plugins: Vec<PluginSummary>,
+    plugins: Vec<JobSummary>,
     /// A command waits for a heartbeat after a removal, even of a plugin that the node never had.
     revisions: usize,
     problems: usize,
@@ -69,7 +69,7 @@ struct Summary {
 }
 
 #[derive(Debug, PartialEq)]
-struct PluginSummary {
+struct JobSummary {
     name: String,
     digest: String,
     healthy: bool,
@@ -298,14 +298,14 @@ fn due_after(failures: u32, heartbeat: Duration) -> Duration {
 }
 
 fn summarize(context: &NodeContext, status: &Status) -> Summary {
-    let plugins = status.plugins.iter().map(|plugin| PluginSummary {
+    let plugins = status.plugins.iter().map(|plugin| JobSummary {
         name: plugin.name.clone(),
         digest: plugin.digest.clone(),
         healthy: plugin.error.is_none(),
-        quarantined: plugin.state == PluginState::Quarantined,
+        quarantined: plugin.state == JobState::Quarantined,
         has_ticked: plugin.last.is_some(),
         has_next_run: plugin.next.is_some(),
-        disabled: plugin.state == PluginState::Disabled,
+        disabled: plugin.state == JobState::Disabled,
         canary: match plugin.wanted.as_ref().map(|wanted| &wanted.state) {
             Some(WantedState::Canary {
                 done,

@@ -116,7 +116,7 @@ async fn until_plugins_follow(context: &NodeContext) -> Result<(), LogError> {
         }
     };
     let limit = deps.options.catch_up;
-    let what = "reading the plugins' revisions again";
+    let what = "reading the jobs' revisions again";
     let result = deps.clock.timeout(limit, following).await;
     result.map_err(|_| LogError::Timeout { what, limit })
 }
@@ -166,7 +166,7 @@ impl WaitWriter<'_> {
         let previous = control::latest_number(self.current, plugin);
         let outcome = write_revision(self.log, plugin, previous, record, options).await?;
         if let WriteOutcome::Written { number } = outcome {
-            tracing::warn!(plugin, revision = number, "disabled the plugin: {why}");
+            tracing::warn!(plugin, revision = number, "disabled the job: {why}");
         }
         Ok(Some(outcome))
     }

@@ -17,6 +17,7 @@ use crate::guard::update_parked;
 use crate::model::error::RuntimeError;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::model::report::{Outcome, PassTotals};
+use crate::model::stop_progress::StopProgress;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
@@ -135,7 +136,7 @@ async fn run_admitted(
     };
     let outcome = tokio::select! {
         biased;
-        never = held.follow_stop(stop) => match never {},
+        never = held.follow_stop(stop, &context.deps.options.stop_progress) => match never {},
         outcome = work => outcome,
         never = context.job_health.sync() => match never {},
     };
@@ -218,15 +219,12 @@ impl AcquiredTerm {
 
     /// Once asked to stop, the pass sends no further requests, unless a tick is in a call that cannot be
     /// repeated. That one may finish, and record its outcome.
-    async fn follow_stop(&self, stop: &CancellationToken) -> Infallible {
+    async fn follow_stop(&self, stop: &CancellationToken, progress: &StopProgress) -> Infallible {
         stop.cancelled().await;
         let (handover, guards) = (&self.tasks.handover, &self.tasks.guards);
         let clock = &guards.backend.clock;
         handover.begin();
-        if handover
-            .finish_calls(clock, &context.deps.options.stop_progress)
-            .await
-        {
+        if handover.finish_calls(clock, progress).await {
             clock.sleep(RECORDING_LIMIT).await;
         }
         self.hard.cancel();
@@ -312,10 +310,10 @@ async fn lead(
             tracing::info!(
                 plugin = name,
                 lease,
-                "skipping plugin: a single pass does not acquire named leases"
+                "skipping job: a single pass does not acquire named leases"
             );
             if let requests @ 1.. = runnable_runs(&context.deps.log.view().state, name) {
-                let text = "requested runs wait for a node that holds the plugin's lease";
+                let text = "requested runs wait for a node that holds the job's lease";
                 tracing::warn!(plugin = name, lease, requests, "{text}");
             }
         }

@@ -14,7 +14,7 @@ use crate::control::stop_file::StopList;
 use crate::guard::{DeferReason, window_cutoff};
 use crate::model::report::left;
 use crate::model::status::{Backlog, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
-use crate::source::PluginSet;
+use crate::source::JobSet;
 
 /// The minimum time between two builds of the status in the background. It grows with the number of
 /// plugins, as the cost of a build does, so that the share of CPU time stays the same.
@@ -158,7 +158,7 @@ impl<'a> StatusBuilder<'a> {
             .filter(|place| *place < cutoff)
     }
 
-    fn stop_file(&self, stops: &StopList, set: &PluginSet) -> Option<StopFile> {
+    fn stop_file(&self, stops: &StopList, set: &JobSet) -> Option<StopFile> {
         let path = self.context.deps.options.stop_file.as_ref()?;
         if !stops.exists {
             return None;
@@ -173,7 +173,7 @@ impl<'a> StatusBuilder<'a> {
             problem: stops
                 .problem
                 .clone()
-                .or_else(|| unknown.map(|name| format!("no plugin here is named `{name}`"))),
+                .or_else(|| unknown.map(|name| format!("no job here is named `{name}`"))),
         })
     }
 

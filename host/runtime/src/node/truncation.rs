@@ -17,7 +17,7 @@ use super::status::StatusBuilder;
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::model::lock;
 use crate::scheduler::backups::writes_backups;
-use crate::source::PluginSet;
+use crate::source::JobSet;
 use crate::tasks::TermTasks;
 
 /// How often a standby looks whether it has become the writer.
@@ -114,7 +114,7 @@ async fn last_steps(context: &NodeContext, term: &TermTasks<Live>) -> Result<(),
 
 /// The lease of the plugin that writes backups. Without one, it is the first lease in use,
 /// starting with the shared one.
-fn backup_lease(set: &PluginSet) -> Option<String> {
+fn backup_lease(set: &JobSet) -> Option<String> {
     let enabled = set
         .plugins
         .values()

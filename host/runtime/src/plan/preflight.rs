@@ -17,7 +17,7 @@ use crate::model::error::RuntimeError;
 use crate::model::options::RuntimeOptions;
 use crate::model::origin::Origin;
 use crate::model::spec::JobSpec;
-use crate::scheduler::{PluginPass, Ticker as _};
+use crate::scheduler::{JobPass, Ticker as _};
 use crate::source::{GrantSource, load};
 
 /// A module and the settings to deploy it with.
@@ -38,7 +38,7 @@ pub enum PreflightError {
     #[error("{0}")]
     Refused(String),
     /// The first tick failed.
-    #[error("the plugin's first tick failed in a dry run on the current state: {0}")]
+    #[error("the job's first tick failed in a dry run on the current state: {0}")]
     Tick(String),
     /// The check could not be run.
     #[error(transparent)]
@@ -177,7 +177,7 @@ async fn load_and_tick(
     let report = run.report_of(&loaded, &ticked);
     let remarks = run.take_remarks(loaded.name());
     let held = run.announced_hold(loaded.name());
-    let result = PluginPass {
+    let result = JobPass {
         loaded,
         ticks: 1,
         activity: Default::default(),

@@ -24,8 +24,8 @@ use crate::model::error::RuntimeError;
 use crate::model::not_exercised::shown_result;
 use crate::model::options::RuntimeOptions;
 use crate::model::reclaimed::{Reclaimed, WithReclaimed};
-use crate::scheduler::{LeaderIdentity, PluginPass, TickResult, Ticker, drain, left_over, tick};
-use crate::source::{DeploySource, LoadedPlugin, Sources, load_timeout};
+use crate::scheduler::{JobPass, LeaderIdentity, TickResult, Ticker, drain, left_over, tick};
+use crate::source::{DeploySource, LoadedJob, Sources, load_timeout};
 use crate::tasks::TermTasks;
 
 /// The adapters of a dry run, which only reads from them.
@@ -160,7 +160,7 @@ pub(super) struct DryRun {
 }
 
 impl Ticker for DryRun {
-    async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
+    async fn tick(&mut self, loaded: &LoadedJob) -> TickResult {
         let (tasks, identity) = (&self.tasks, &self.identity);
         let ticked = tick(tasks, loaded, identity, control(), |_| Ok(())).await;
         if !self.reports.contains_key(loaded.name()) {
@@ -217,7 +217,7 @@ impl DryRun {
     }
 
     /// Reports the tick that a plugin has just ended.
-    pub(super) fn report_of(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> TickReport {
+    pub(super) fn report_of(&self, loaded: &LoadedJob, ticked: &TickResult) -> TickReport {
         let backend = &self.tasks.guards.backend;
         let unseen = backend.unseen(loaded.name(), loaded.is_builtin);
         TickReport {
@@ -244,7 +244,7 @@ impl DryRun {
         self.tasks.guards.backend.written_value(&held_key(plugin))
     }
 
-    pub(super) fn end(self, result: &[PluginPass]) -> (Plan, Vec<NotExercised>) {
+    pub(super) fn end(self, result: &[JobPass]) -> (Plan, Vec<NotExercised>) {
         let mut gaps = Vec::new();
         let guards = &self.tasks.guards;
         let end = guards.backend.latest();
@@ -281,7 +281,7 @@ impl DryRun {
 /// Reports a plugin's ticks. After an invented answer, a failure is only a warning, because a correct
 /// plugin may fail on one.
 fn planned_ticks(
-    pass: &PluginPass,
+    pass: &JobPass,
     effects: &mut Effects,
     gaps: &mut Vec<NotExercised>,
 ) -> PlannedTicks {
@@ -317,7 +317,7 @@ fn orphans(tasks: &TermTasks<Dry>) -> Option<PlannedOrphans> {
             humantime::format_duration(Duration::from_secs(counted.as_secs())),
             humantime::format_duration(grace)
         ),
-        None => "the plugin did not request its deletion".to_owned(),
+        None => "the job did not request its deletion".to_owned(),
     };
     let orphans = tasks
         .orphans

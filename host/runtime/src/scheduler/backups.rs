@@ -11,7 +11,7 @@ use super::TermContext;
 use crate::backend::{Backend, BackendError};
 use crate::control::decisions::is_decision;
 use crate::model::timetable::Timetable;
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// The grant that makes a plugin responsible for backups, whatever its name.
 pub const BACKUP_GRANT: &str = "backup.write";
@@ -23,7 +23,7 @@ const SPACING: Duration = Duration::from_secs(5);
 /// How long the last backup may delay a stop.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
-pub(crate) fn writes_backups(loaded: &LoadedPlugin) -> bool {
+pub(crate) fn writes_backups(loaded: &LoadedJob) -> bool {
     loaded.manifest().requests(BACKUP_GRANT)
 }
 
@@ -38,7 +38,7 @@ pub(super) struct DecisionWatch {
 
 impl DecisionWatch {
     /// `None` unless the plugin writes backups at an interval.
-    pub(super) fn new(loaded: &LoadedPlugin, view: &View) -> Option<Self> {
+    pub(super) fn new(loaded: &LoadedJob, view: &View) -> Option<Self> {
         let applies = writes_backups(loaded) && loaded.timetable.interval().is_some();
         applies.then_some(Self {
             seen: view.index,
@@ -70,7 +70,7 @@ impl DecisionWatch {
 }
 
 /// Brings the archive up to date if the node is stopping, and this term writes scheduled backups.
-pub(super) async fn before_stop(term: &TermContext, set: &PluginSet) {
+pub(super) async fn before_stop(term: &TermContext, set: &JobSet) {
     let stops = term.stops.borrow().clone();
     let is_writer = set.plugins.iter().any(|(name, loaded)| {
         writes_backups(loaded)

@@ -16,7 +16,7 @@ use aedile_log::View;
 
 use self::actions::{Actions, shows_effects};
 use self::progress::{CanaryProgress, CanaryStep, Comparison, LiveEnd, Occasion, Stakes};
-use super::{LeaderIdentity, PluginStats, tick_on};
+use super::{JobStats, LeaderIdentity, tick_on};
 use crate::backend::{Answers, Backend as _, BackendError, Dry, Live};
 use crate::control::unproven::why_unproven;
 use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
@@ -24,7 +24,7 @@ use crate::host::run::CurrentRun;
 use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
 use crate::model::tick::TickOutcome;
-use crate::source::{Canary, LoadedPlugin};
+use crate::source::{Canary, LoadedJob};
 use crate::tasks::TermTasks;
 
 /// What a canary tick shares with the live tick that it mirrors.
@@ -38,7 +38,7 @@ pub(crate) struct Mirror {
 
 /// Reads or changes a canary's progress. `None` if the canary has been replaced.
 pub(super) fn with_progress<T>(
-    stats: &PluginStats,
+    stats: &JobStats,
     canary: &Canary,
     change: impl FnOnce(&mut CanaryProgress) -> T,
 ) -> Option<T> {
@@ -52,11 +52,11 @@ pub(super) fn with_progress<T>(
 /// its runs.
 pub(crate) async fn step(
     tasks: &Arc<TermTasks<Live>>,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     (canary, Mirror { input, run, run_id }, occasion): (&Canary, Mirror, Occasion),
     identity: &LeaderIdentity,
     control: impl Fn() -> Control,
-    stats: &PluginStats,
+    stats: &JobStats,
 ) -> CanaryStep {
     let backend = &tasks.guards.backend;
     let pinned = async { Ok::<_, BackendError>((backend.fresh().await?, backend.now().await?)) };
@@ -81,7 +81,7 @@ pub(crate) async fn step(
         progress.retried_input.take()
     });
     let input = input.or(retried_input.flatten());
-    let plan = async |loaded: &LoadedPlugin| {
+    let plan = async |loaded: &LoadedJob| {
         let scratch = scratch(tasks, &view, now);
         let pinned = (scratch.guards.backend.latest(), seed);
         let ticked = tick_on(&scratch, loaded, identity, control(), pinned, |mut host| {
@@ -165,7 +165,7 @@ impl DryTick {
     }
 }
 
-fn stakes(live: &LoadedPlugin, canary: &LoadedPlugin) -> Stakes {
+fn stakes(live: &LoadedJob, canary: &LoadedJob) -> Stakes {
     let (old, new) = (&live.settings, &canary.settings);
     let has_same_rules = live.plugin.digest() == canary.plugin.digest()
         && (&old.config, &old.grants, &old.kv_prefixes)

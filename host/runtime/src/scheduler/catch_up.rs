@@ -10,7 +10,7 @@ use super::last_run;
 use super::policy::attempts::Ending;
 use crate::control::losses;
 use crate::model::timetable::Cron;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// How many of the latest times get a run of their own.
 const MAX_BACKLOG: usize = 100;
@@ -29,7 +29,7 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(super) fn of(loaded: &LoadedPlugin, state: &State, now: UnixMillis) -> Self {
+    pub(super) fn of(loaded: &LoadedJob, state: &State, now: UnixMillis) -> Self {
         let config = &loaded.settings.config_value();
         let job = loaded.is_builtin.then_some(loaded.manifest().name.as_str());
         let is_per_period = job == Some("sql") && takes_scheduled_time(config);

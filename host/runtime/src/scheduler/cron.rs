@@ -20,7 +20,7 @@ use crate::model::elapsed;
 use crate::model::origin::Origin;
 use crate::model::report::Problem;
 use crate::model::timetable::{Cron, Timetable};
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// Key prefix of the schedule that the last run belongs to. It is empty while none is in force.
 const SCHEDULE_PREFIX: &str = "aedile/plugin-cron-schedule/";
@@ -101,7 +101,7 @@ pub(super) fn damaged_keys(state: &State, name: &str) -> Vec<String> {
 }
 
 /// Whether the recorded time belongs to another schedule.
-pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
+pub(crate) fn has_changed(state: &State, loaded: &LoadedJob) -> bool {
     recorded_schedule(state, loaded.name())
         .is_some_and(|text| text != loaded.timetable.text().as_bytes())
 }
@@ -109,7 +109,7 @@ pub(crate) fn has_changed(state: &State, loaded: &LoadedPlugin) -> bool {
 /// The time up to which the runs of the current schedule have ended, if that is recorded.
 fn last_ended(
     state: &State,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     cron: &Cron,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
@@ -121,7 +121,7 @@ fn last_ended(
 /// first. Each starts after its first time, and includes its second.
 pub(super) fn due_before_disable(
     state: &State,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     cron: &Cron,
     now: UnixMillis,
 ) -> Vec<(UnixMillis, UnixMillis)> {
@@ -153,7 +153,7 @@ pub(super) fn due_before_disable(
 /// `None` if neither is known.
 pub(crate) fn done(
     state: &State,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     cron: &Cron,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
@@ -182,7 +182,7 @@ pub(crate) fn done(
 }
 
 /// The command that records the current schedule, unless it is recorded already.
-pub(super) fn begin(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
+pub(super) fn begin(state: &State, loaded: &LoadedJob) -> Option<Command> {
     let (name, text) = (loaded.name(), loaded.timetable.text());
     let is_new = recorded_schedule(state, name) != Some(text.as_bytes());
     is_new.then(|| last_run::put(SCHEDULE_PREFIX, name, text))
@@ -197,13 +197,13 @@ pub(super) struct LocalPlugin {
 
 pub(super) type LocalPlugins = BTreeMap<String, LocalPlugin>;
 
-pub(super) fn local(set: &PluginSet) -> impl Iterator<Item = &LoadedPlugin> {
+pub(super) fn local(set: &JobSet) -> impl Iterator<Item = &LoadedJob> {
     let plugins = set.plugins.values().map(AsRef::as_ref);
-    plugins.filter(|plugin: &&LoadedPlugin| plugin.revision.is_none() && !plugin.canary_only)
+    plugins.filter(|plugin: &&LoadedJob| plugin.revision.is_none() && !plugin.canary_only)
 }
 
-pub(super) fn local_plugins(set: &PluginSet) -> LocalPlugins {
-    let entry = |plugin: &LoadedPlugin| {
+pub(super) fn local_plugins(set: &JobSet) -> LocalPlugins {
+    let entry = |plugin: &LoadedJob| {
         let local = LocalPlugin {
             origin: plugin.origin.clone(),
             is_idempotent: plugin.is_idempotent(),
@@ -217,7 +217,7 @@ pub(super) fn local_plugins(set: &PluginSet) -> LocalPlugins {
 /// running on the next leader.
 pub(super) fn removed<'a>(
     before: &'a LocalPlugins,
-    now: &'a PluginSet,
+    now: &'a JobSet,
 ) -> impl Iterator<Item = &'a str> {
     let is_removed = |&(name, plugin): &(&String, &LocalPlugin)| {
         !now.plugins.contains_key(name) && !has_problem(now, name, &plugin.origin)
@@ -228,7 +228,7 @@ pub(super) fn removed<'a>(
         .map(|(name, _)| name.as_str())
 }
 
-pub(super) fn has_problem(set: &PluginSet, name: &str, origin: &Origin) -> bool {
+pub(super) fn has_problem(set: &JobSet, name: &str, origin: &Origin) -> bool {
     let is_own =
         |problem: &Problem| problem.origin == *origin || problem.plugin.as_deref() == Some(name);
     set.problems.iter().any(is_own)
@@ -240,7 +240,7 @@ pub(super) fn has_problem(set: &PluginSet, name: &str, origin: &Origin) -> bool 
 pub(super) async fn suspend_inactive<B: Backend>(
     guards: &Guards<B>,
     before: &LocalPlugins,
-    now: &PluginSet,
+    now: &JobSet,
 ) -> bool {
     let present = local(now).map(|plugin| {
         (

@@ -13,7 +13,7 @@ use crate::backend::{Backend, BackendError};
 use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
 use crate::model::timetable::Timetable;
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// A pass gives up on a plugin after this many ticks.
 pub(super) const MAX_TICKS: u64 = 100_000;
@@ -24,12 +24,12 @@ pub(super) const MAX_UNSEEN_TICKS: u64 = 10_000;
 const MAX_ROUNDS: usize = 8;
 
 /// The reason given for a mark that nothing blocks but no plugin handled.
-const UNHANDLED: &str = "no plugin that ran took it off the queue";
+const UNHANDLED: &str = "no job that ran took it off the queue";
 
 /// One plugin's result in a pass.
 #[derive(Clone, Debug)]
-pub(crate) struct PluginPass {
-    pub(crate) loaded: Arc<LoadedPlugin>,
+pub(crate) struct JobPass {
+    pub(crate) loaded: Arc<LoadedJob>,
     pub(crate) ticks: u64,
     /// Why the pass gave up on the plugin, if it did.
     pub(crate) failure: Option<String>,
@@ -38,19 +38,19 @@ pub(crate) struct PluginPass {
 
 /// Runs the ticks of a pass, live or dry.
 pub(crate) trait Ticker {
-    fn tick(&mut self, loaded: &LoadedPlugin) -> impl Future<Output = TickResult> + Send;
+    fn tick(&mut self, loaded: &LoadedJob) -> impl Future<Output = TickResult> + Send;
 
     /// Waits for a paused run's next tick and returns true, or leaves the run to the next pass.
     fn wait_or_leave_run(
         &mut self,
-        _loaded: &LoadedPlugin,
+        _loaded: &LoadedJob,
         _ticked: &TickResult,
     ) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }
 
     /// Whether to tick the plugin, whatever its schedule.
-    fn is_wanted(&self, _loaded: &LoadedPlugin) -> bool {
+    fn is_wanted(&self, _loaded: &LoadedJob) -> bool {
         true
     }
 
@@ -61,7 +61,7 @@ pub(crate) trait Ticker {
 }
 
 /// Whether the plugin can tick without a request.
-fn can_tick(loaded: &LoadedPlugin) -> bool {
+fn can_tick(loaded: &LoadedJob) -> bool {
     // A canary without a live version does not tick.
     if !loaded.settings.enabled || loaded.canary_only {
         return false;
@@ -72,7 +72,7 @@ fn can_tick(loaded: &LoadedPlugin) -> bool {
     if needs_request {
         tracing::info!(
             plugin = loaded.name(),
-            "skipping plugin: it is on demand and reads an input, so it runs only for a request"
+            "skipping job: it is on demand and reads an input, so it runs only for a request"
         );
     }
     !needs_request
@@ -81,14 +81,14 @@ fn can_tick(loaded: &LoadedPlugin) -> bool {
 /// Ticks every plugin until nothing is left to do.
 pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
     guards: &Guards<B>,
-    set: &PluginSet,
+    set: &JobSet,
     ticker: &mut impl Ticker,
-) -> Result<Vec<PluginPass>, BackendError> {
-    let mut all: Vec<PluginPass> = set
+) -> Result<Vec<JobPass>, BackendError> {
+    let mut all: Vec<JobPass> = set
         .plugins
         .values()
         .filter(|loaded| ticker.is_wanted(loaded) && can_tick(loaded))
-        .map(|loaded| PluginPass {
+        .map(|loaded| JobPass {
             loaded: loaded.clone(),
             ticks: 0,
             failure: None,
@@ -98,7 +98,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
     // If the store is refused, only the audit runs. The ticks themselves report an
     // unreachable store.
     let refused = matches!(guards.is_store_refused().await, Ok(true));
-    let runs = |result: &PluginPass| {
+    let runs = |result: &JobPass| {
         result.failure.is_none()
             && result.activity.rerun() == Rerun::Allowed
             && (!refused || audit::is_audit(&result.loaded))
@@ -144,7 +144,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
                     }
                 };
                 if result.ticks >= most {
-                    let reason = format!("the plugin still reports more work after {most} ticks");
+                    let reason = format!("the job still reports more work after {most} ticks");
                     result.failure = Some(reason);
                     break;
                 }

@@ -13,13 +13,13 @@ use crate::control::held::awaits_approval;
 use crate::control::unsettled::retry_advice;
 use crate::model::run_detail::RunDetail;
 use crate::model::trigger::RunTrigger;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// Gives up the open run, if it has reached its end. Returns why, and when the next one is due.
 pub(super) async fn give_up(
     runner: &Runner,
     schedule: &mut RecordedSchedule,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
 ) -> Option<(String, Due)> {
     let (run, (ending, _)) = (schedule.open_run()?.clone(), schedule.ending(loaded)?);
     let (plugin, run_id, outcome) = (loaded.name(), &run.identity.id, run.attempts.outcome());
@@ -60,7 +60,7 @@ pub(super) async fn give_up(
 }
 
 /// What to add if one entry stands for several cron times.
-fn covered_times(schedule: &RecordedSchedule, loaded: &LoadedPlugin) -> Option<String> {
+fn covered_times(schedule: &RecordedSchedule, loaded: &LoadedJob) -> Option<String> {
     let (first, last) = schedule.covered_times(loaded)?;
     let first = DateTime::from_timestamp_millis(first.0)?;
     let last = DateTime::from_timestamp_millis(last.0)?;

@@ -14,7 +14,7 @@ use crate::model::timetable::Timetable;
 use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
 use crate::model::wait::Wait;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 use crate::tasks::health::LedJob;
 
 /// Reports on one job during one term.
@@ -36,7 +36,7 @@ impl HealthReporter {
     }
 
     /// Reports where the version that is about to run comes from.
-    pub(super) fn loaded(&self, loaded: &LoadedPlugin) {
+    pub(super) fn loaded(&self, loaded: &LoadedJob) {
         let file = loaded.origin.module_file().map(str::to_owned);
         self.job.note(Event::Loaded(file));
     }
@@ -74,7 +74,7 @@ impl HealthReporter {
     }
 
     /// Reports the end of a tick that [counts], after which its run has these totals.
-    pub(super) async fn ticked(&self, loaded: &LoadedPlugin, ticked: &TickResult, totals: Totals) {
+    pub(super) async fn ticked(&self, loaded: &LoadedJob, ticked: &TickResult, totals: Totals) {
         if !ticked.is_inconclusive() {
             self.attempted(loaded, ticked, totals).await;
         }
@@ -87,7 +87,7 @@ impl HealthReporter {
         }
     }
 
-    async fn attempted(&self, loaded: &LoadedPlugin, ticked: &TickResult, totals: Totals) {
+    async fn attempted(&self, loaded: &LoadedJob, ticked: &TickResult, totals: Totals) {
         let status = ticked.status();
         let outcome = match status {
             TickStatus::Paused(_) => RunOutcome::More,
@@ -132,7 +132,7 @@ impl HealthReporter {
     /// Reports a run that has reached one of its limits. Call it before the log records that.
     pub(super) async fn given_up(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         run: Option<&str>,
         outcome: RunOutcome,
         reason: String,
@@ -168,7 +168,7 @@ impl HealthReporter {
         self.job.cache.flush().await;
     }
 
-    fn attempt(&self, loaded: &LoadedPlugin, result: RunResult, summary: String) -> Attempt {
+    fn attempt(&self, loaded: &LoadedJob, result: RunResult, summary: String) -> Attempt {
         Attempt {
             result,
             summary,
@@ -177,7 +177,7 @@ impl HealthReporter {
         }
     }
 
-    fn after_run(&self, loaded: &LoadedPlugin) -> AfterTick {
+    fn after_run(&self, loaded: &LoadedJob) -> AfterTick {
         let now = self.job.cache.now();
         let wait = match &loaded.timetable {
             Timetable::Cron(cron) => cron.after(UnixMillis(now)).map(|next| elapsed(now, next.0)),
@@ -199,6 +199,6 @@ fn proves_nothing(ticked: &TickResult, is_failing: bool) -> bool {
 }
 
 /// Whether a run affects the job's health. What becomes of an input says nothing about a schedule.
-pub(super) fn counts(loaded: &LoadedPlugin, has_input: bool) -> bool {
+pub(super) fn counts(loaded: &LoadedJob, has_input: bool) -> bool {
     !has_input || matches!(loaded.timetable, Timetable::OnDemand)
 }

@@ -10,7 +10,7 @@ use aedile_state::{Command, State};
 use super::TickResult;
 use crate::control::job_health::due::INTERVAL_RUNS as PREFIX;
 use crate::control::unchanged::equivalent_revisions;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// Shorter intervals are never recorded: a handover takes about as long.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,23 +36,23 @@ pub(super) fn is_worth_recording(interval: Duration, ticked: &TickResult) -> boo
 
 /// Identifies the revision, module and configuration. After a change of any, an idempotent plugin
 /// ticks at once.
-pub(super) fn version(loaded: &LoadedPlugin) -> String {
+pub(super) fn version(loaded: &LoadedJob) -> String {
     version_as(loaded, loaded.revision.unwrap_or(0))
 }
 
-fn version_as(loaded: &LoadedPlugin, revision: u64) -> String {
+fn version_as(loaded: &LoadedJob, revision: u64) -> String {
     let digest = loaded.plugin.digest();
     aedile_supply::sha256_hex(format!("{revision} {digest} {}", loaded.config).as_bytes())
 }
 
 /// Whether `recorded` is this [`version`], or one that it continues unchanged.
-pub(super) fn is_version(state: &State, loaded: &LoadedPlugin, recorded: &str) -> bool {
+pub(super) fn is_version(state: &State, loaded: &LoadedJob, recorded: &str) -> bool {
     equivalent_revisions(state, loaded.name(), loaded.revision.unwrap_or(0))
         .any(|revision| version_as(loaded, revision) == recorded)
 }
 
 /// The start of this version's last recorded tick on an interval.
-pub(super) fn read(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+pub(super) fn read(state: &State, loaded: &LoadedJob) -> Option<UnixMillis> {
     let (time, recorded) = read_any(state, loaded.name())?;
     is_version(state, loaded, recorded).then_some(time)
 }
@@ -79,7 +79,7 @@ pub(super) fn record(name: &str, version: &str, at: UnixMillis) -> Command {
 }
 
 /// The command that records a run of a revision that this one continues as this one's.
-pub(super) fn carry_over(state: &State, loaded: &LoadedPlugin) -> Option<Command> {
+pub(super) fn carry_over(state: &State, loaded: &LoadedJob) -> Option<Command> {
     let ((time, recorded), own) = (read_any(state, loaded.name())?, version(loaded));
     (recorded != own && is_version(state, loaded, recorded))
         .then(|| record(loaded.name(), &own, time))

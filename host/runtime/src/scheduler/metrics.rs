@@ -2,10 +2,10 @@
 
 use crate::backend::metrics::labels;
 use crate::scheduler::TickResult;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// Records the metrics of a finished tick.
-pub(crate) fn tick(loaded: &LoadedPlugin, ticked: &TickResult) {
+pub(crate) fn tick(loaded: &LoadedJob, ticked: &TickResult) {
     let name = loaded.name();
     let version = loaded.manifest().version.to_string();
     let of = |more: &[(&'static str, &'static str)]| labels(name, &version, more);

@@ -1,6 +1,6 @@
 //! Runs plugin ticks: on their schedules during a term, or until idle in a single pass.
 //!
-//! `policy` decides when a plugin ticks on a node, and `plugin_task` carries that out. `pass` has
+//! `policy` decides when a plugin ticks on a node, and `job_task` carries that out. `pass` has
 //! its own order. Both tick through `runner`, which records each run and settles its requests.
 
 mod activity;
@@ -15,16 +15,16 @@ mod drain;
 mod give_up;
 mod health_report;
 mod housekeeping;
+mod job_stats;
+#[cfg(test)]
+mod job_stats_tests;
+mod job_task;
 mod last_run;
 mod metrics;
 mod open_run;
 mod ownership;
 mod pass;
 mod pass_schedule;
-mod plugin_stats;
-#[cfg(test)]
-mod plugin_stats_tests;
-mod plugin_task;
 pub(crate) mod policy;
 mod probation;
 mod recorded_schedule;
@@ -44,9 +44,9 @@ mod unsaved;
 mod waiting;
 mod wakeups;
 
-pub(crate) use drain::{PluginPass, Ticker, drain, left_over};
+pub(crate) use drain::{JobPass, Ticker, drain, left_over};
+pub(crate) use job_stats::JobStats;
 pub(crate) use pass::Pass;
-pub(crate) use plugin_stats::PluginStats;
 pub(crate) use runner::Leader;
 pub(crate) use term::{TermContext, run_term};
 pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};

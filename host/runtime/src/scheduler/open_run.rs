@@ -19,7 +19,7 @@ use crate::control::unsettled::{Doubt, UnsettledRun};
 use crate::model::elapsed;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::Timetable;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// Key prefix of the last attempt that ended with its term, but not in a crash.
 const INTERRUPTED_PREFIX: &str = "aedile/plugin-interrupted/";
@@ -104,12 +104,12 @@ pub(super) fn report_interruption(plugin: &str, attempt: u64) -> Command {
     }
 }
 
-fn cron_of(loaded: &LoadedPlugin) -> Option<String> {
+fn cron_of(loaded: &LoadedJob) -> Option<String> {
     matches!(loaded.timetable, Timetable::Cron(_)).then(|| loaded.timetable.text())
 }
 
 impl OpenRun {
-    pub(super) fn new(identity: RunIdentity, state: &State, loaded: &LoadedPlugin) -> Self {
+    pub(super) fn new(identity: RunIdentity, state: &State, loaded: &LoadedJob) -> Self {
         Self {
             identity,
             cron: cron_of(loaded),
@@ -126,7 +126,7 @@ impl OpenRun {
     }
 
     /// The run that an earlier term or task has left.
-    pub(super) fn inherit(state: &State, loaded: &LoadedPlugin) -> Option<Self> {
+    pub(super) fn inherit(state: &State, loaded: &LoadedJob) -> Option<Self> {
         let (plugin, key) = (loaded.name(), key(loaded.name()));
         let value = state
             .kv_get(&key)
@@ -191,7 +191,7 @@ impl OpenRun {
 
     /// Whether the plugin still has scheduled runs, and has not been removed since. An idempotent
     /// one must also have the same schedule, because the first run of a new one does the same work.
-    pub(super) fn belongs_to(&self, state: &State, loaded: &LoadedPlugin) -> bool {
+    pub(super) fn belongs_to(&self, state: &State, loaded: &LoadedJob) -> bool {
         (self.cron == cron_of(loaded) || !loaded.is_idempotent())
             && !matches!(loaded.timetable, Timetable::OnDemand)
             && !control::read::is_removed_since(state, loaded.name(), self.revision)
@@ -203,7 +203,7 @@ impl OpenRun {
     }
 
     /// Whether the run must be seen to its end under its own id, even after a disable.
-    pub(super) fn is_tracked(&self, loaded: &LoadedPlugin) -> bool {
+    pub(super) fn is_tracked(&self, loaded: &LoadedJob) -> bool {
         let matters = loaded.settings.run_limits.can_end_run() || !loaded.is_idempotent();
         self.is_read || (self.attempts.has_begun() && matters)
     }
@@ -217,7 +217,7 @@ impl OpenRun {
     }
 
     /// Applies the end of a tick, at `ended`.
-    pub(super) fn apply(&mut self, event: Event, loaded: &LoadedPlugin, ended: UnixMillis) {
+    pub(super) fn apply(&mut self, event: Event, loaded: &LoadedJob, ended: UnixMillis) {
         let started = self.last_started().unwrap_or(ended);
         let next = match &loaded.timetable {
             Timetable::Cron(cron) => cron.after(started.max(self.cron_time().unwrap_or(started))),

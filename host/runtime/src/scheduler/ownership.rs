@@ -130,11 +130,7 @@ pub(super) async fn acquire(
     if owns(&backend.latest(), plugin, lease) {
         return Some(());
     }
-    tracing::info!(
-        plugin,
-        lease,
-        "waiting until no other lease runs the plugin"
-    );
+    tracing::info!(plugin, lease, "waiting until no other lease runs the job");
     let mut delay = FIRST_DELAY;
     loop {
         match advance(owner, plugin).await {
@@ -142,7 +138,7 @@ pub(super) async fn acquire(
             Ok(false) => {}
             Err(BackendError::LeaseLost) => return None,
             Err(BackendError::Unavailable(reason)) => {
-                tracing::debug!(plugin, %reason, "failed to claim the plugin")
+                tracing::debug!(plugin, %reason, "failed to claim the job")
             }
         }
         stop.run_until_cancelled(owner.clock.sleep(delay)).await?;

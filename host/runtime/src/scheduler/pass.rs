@@ -23,7 +23,7 @@ use crate::model::lineage;
 use crate::model::timetable::Timetable;
 use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// How long a tick waits for the holder of the plugin's previous lease.
 const OWNERSHIP_WAIT: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ const PAUSE_PATIENCE: Duration = Duration::from_mins(5);
 /// One pass over a set of plugins.
 pub(crate) struct Pass<'a, C> {
     leader: Leader,
-    set: &'a PluginSet,
+    set: &'a JobSet,
     /// Whether the operator has named the plugins of the set, which asks for their runs.
     are_named: bool,
     control: C,
@@ -57,7 +57,7 @@ pub(crate) struct Pass<'a, C> {
 }
 
 impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
-    pub(crate) fn new(leader: Leader, set: &'a PluginSet, are_named: bool, control: C) -> Self {
+    pub(crate) fn new(leader: Leader, set: &'a JobSet, are_named: bool, control: C) -> Self {
         Self {
             leader,
             set,
@@ -106,7 +106,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         Ok(())
     }
 
-    async fn serve_queue(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {
+    async fn serve_queue(&mut self, loaded: &LoadedJob) -> Result<(), BackendError> {
         let (name, set) = (loaded.name(), self.set);
         let last_tick = self.ticks + MAX_UNSEEN_TICKS;
         let mut activity = PassActivity::default();
@@ -183,7 +183,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
     /// Returns why a run is left for the next pass, if one is.
     async fn follow_schedule(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
     ) -> Result<Option<String>, BackendError> {
         let (name, guards) = (loaded.name(), self.leader.tasks.guards.clone());
         // The error of the last tick, until its run is given up.
@@ -241,12 +241,12 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             }
         }
         Ok(Some(format!(
-            "the plugin still reports more work after {most} ticks"
+            "the job still reports more work after {most} ticks"
         )))
     }
 
     /// Where the schedule of a job that is not idempotent stands.
-    async fn standing(&mut self, loaded: &LoadedPlugin) -> Result<Standing, BackendError> {
+    async fn standing(&mut self, loaded: &LoadedJob) -> Result<Standing, BackendError> {
         self.leader.tasks.guards.authority()?;
         // The holder of its previous lease may still be recording a run.
         match self.acquire(loaded).await {
@@ -293,19 +293,19 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
         if activity.rerun() == Rerun::Stopped {
             tracing::warn!(
                 plugin,
-                "the plugin may have work left: its last tick changed its keys, but a pass repeats a \
-                 plugin that has sent a request or committed SQL only while it reports `more`"
+                "the job may have work left: its last tick changed its keys, but a pass repeats a \
+                 job that has sent a request or committed SQL only while it reports `more`"
             );
             self.stopped.push(plugin.to_owned());
         }
     }
 
     /// Takes the plugin over, and ends the run that an earlier pass has left.
-    async fn acquire(&mut self, loaded: &LoadedPlugin) -> Result<(), BackendError> {
+    async fn acquire(&mut self, loaded: &LoadedJob) -> Result<(), BackendError> {
         let (name, owner) = (loaded.name(), self.leader.queue_owner());
         let acquiring = Box::pin(ownership::acquire(&owner, name, &owner.stop));
         let Ok(acquired) = owner.clock.timeout(OWNERSHIP_WAIT, acquiring).await else {
-            let reason = "a node runs this plugin under another lease";
+            let reason = "a node runs this job under another lease";
             return Err(BackendError::Unavailable(reason.to_owned()));
         };
         acquired.ok_or(BackendError::LeaseLost)?;
@@ -319,7 +319,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
     /// Runs one tick. `role` is what it counts as for the schedule, if the pass follows that.
     async fn run_tick(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         trigger: RunTrigger,
         role: Trigger,
     ) -> TickResult {
@@ -414,7 +414,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
 }
 
 impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
-    async fn tick(&mut self, loaded: &LoadedPlugin) -> TickResult {
+    async fn tick(&mut self, loaded: &LoadedJob) -> TickResult {
         let name = loaded.name();
         let mut ticked = self
             .run_tick(loaded, RunTrigger::Pass, Trigger::Request)
@@ -427,7 +427,7 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
         ticked
     }
 
-    async fn wait_or_leave_run(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+    async fn wait_or_leave_run(&mut self, loaded: &LoadedJob, ticked: &TickResult) -> bool {
         let name = loaded.name();
         if self.sit_out_pause(name, ticked).await {
             return true;
@@ -438,14 +438,14 @@ impl<C: Fn() -> Control + Send> Ticker for Pass<'_, C> {
         false
     }
 
-    fn is_wanted(&self, loaded: &LoadedPlugin) -> bool {
+    fn is_wanted(&self, loaded: &LoadedJob) -> bool {
         let is_on_demand = matches!(loaded.timetable, Timetable::OnDemand);
         if self.are_named {
             return !self.had_run.contains(loaded.name());
         }
         let is_wanted = loaded.is_idempotent() && !is_on_demand;
         if !is_wanted && loaded.settings.enabled && !self.had_run.contains(loaded.name()) {
-            let text = "skipping plugin: it is neither due, requested nor named in --only";
+            let text = "skipping job: it is neither due, requested nor named in --only";
             tracing::info!(plugin = loaded.name(), "{text}");
         }
         is_wanted

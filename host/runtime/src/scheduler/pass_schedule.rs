@@ -7,7 +7,7 @@ use super::give_up::give_up;
 use super::policy::{LoadedVersions, Policy, ScheduleChange, Trigger};
 use super::recorded_schedule::RecordedSchedule;
 use super::runner::Runner;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// What the schedule asks of a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) struct PassSchedule {
 }
 
 impl PassSchedule {
-    pub(super) fn new(runner: &Runner, loaded: &LoadedPlugin) -> Self {
+    pub(super) fn new(runner: &Runner, loaded: &LoadedJob) -> Self {
         let (guards, stats) = (&runner.leader.tasks.guards, &runner.leader.stats);
         let mut recorded =
             RecordedSchedule::new(guards.clone(), stats.max_delay(), runner.health.clone());
@@ -54,7 +54,7 @@ impl PassSchedule {
     pub(super) async fn standing(
         &mut self,
         runner: &Runner,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         failures: &mut Vec<(String, String)>,
     ) -> Standing {
         let guards = &runner.leader.tasks.guards;
@@ -99,7 +99,7 @@ impl PassSchedule {
     /// Applies a tick that started at `began`.
     pub(super) async fn ticked(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         trigger: Trigger,
         began: BootInstant,
         ticked: &TickResult,

@@ -13,7 +13,7 @@ use crate::control::probation::Marker;
 use crate::guard::Guards;
 use crate::model::schedule::Failure;
 use crate::model::trigger::Items;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// The state of a revision's probation after a tick.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Probation {
 /// Records the verdict of a successful tick for the whole cluster, unless it is known.
 pub(crate) async fn mark_healthy<B: Backend>(
     guards: &Guards<B>,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     verdict: ProbationVerdict,
 ) {
     let Some(number) = loaded.revision else {

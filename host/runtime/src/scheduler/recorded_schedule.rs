@@ -22,7 +22,7 @@ use crate::guard::Guards;
 use crate::model::cluster_id;
 use crate::model::run_id::RunIdentity;
 use crate::model::timetable::{Cron, Timetable};
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// Delay before repeating a failed read of the database clock, or a failed write.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -94,13 +94,13 @@ impl RecordedSchedule {
     }
 
     /// Takes over the run that an earlier term or task has left.
-    pub(super) fn inherit(&mut self, loaded: &LoadedPlugin) {
+    pub(super) fn inherit(&mut self, loaded: &LoadedJob) {
         self.run = OpenRun::inherit(&self.guards.backend.latest().state, loaded);
         self.stored.clone_from(&self.run);
     }
 
     /// When the next scheduled tick is due, apart from any delay.
-    pub(super) async fn read(&mut self, loaded: &LoadedPlugin) -> Due {
+    pub(super) async fn read(&mut self, loaded: &LoadedJob) -> Due {
         let due = self.try_read(loaded).await;
         self.save(loaded).await;
         due.unwrap_or(Due::Recheck {
@@ -109,7 +109,7 @@ impl RecordedSchedule {
         })
     }
 
-    async fn try_read(&mut self, loaded: &LoadedPlugin) -> Option<Due> {
+    async fn try_read(&mut self, loaded: &LoadedJob) -> Option<Due> {
         self.slot = None;
         if self.run.is_some() {
             let now = self.read_clock().await?;
@@ -125,7 +125,7 @@ impl RecordedSchedule {
 
     /// Drops the open run unless it is still to be continued, and keeps its delay for the version
     /// that caused it.
-    fn review_run(&mut self, loaded: &LoadedPlugin, now: UnixMillis) {
+    fn review_run(&mut self, loaded: &LoadedJob, now: UnixMillis) {
         let (name, state) = (loaded.name(), &self.guards.backend.latest().state);
         // A leader of an earlier release completes a run without removing its record.
         let is_owed = |run: &OpenRun| match (&loaded.timetable, run.cron_time()) {
@@ -168,7 +168,7 @@ impl RecordedSchedule {
         self.is_mid_attempt = false;
     }
 
-    async fn read_cron(&mut self, loaded: &LoadedPlugin, cron: &Cron) -> Option<Due> {
+    async fn read_cron(&mut self, loaded: &LoadedJob, cron: &Cron) -> Option<Due> {
         let backend = &self.guards.backend;
         let id = cluster_id::assign(&backend.latest(), &backend.clock);
         self.guards.write_own_keys(Vec::from_iter(id)).await.ok()?;
@@ -206,7 +206,7 @@ impl RecordedSchedule {
     /// `done`.
     fn due_before_disable(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         cron: &Cron,
         done: Option<UnixMillis>,
         now: UnixMillis,
@@ -229,7 +229,7 @@ impl RecordedSchedule {
     }
 
     /// Opens a run for the cron times that have come by `at`, unless one has begun.
-    pub(super) fn open_due_run(&mut self, loaded: &LoadedPlugin, at: BootInstant) {
+    pub(super) fn open_due_run(&mut self, loaded: &LoadedJob, at: BootInstant) {
         let now = self.time_at(at);
         let (Timetable::Cron(cron), Some(slot)) = (&loaded.timetable, self.slot) else {
             return;
@@ -259,7 +259,7 @@ impl RecordedSchedule {
     }
 
     /// Saves what the next version needs, once this one has had its last tick.
-    pub(super) async fn close(&mut self, loaded: &LoadedPlugin) {
+    pub(super) async fn close(&mut self, loaded: &LoadedJob) {
         let recorded = last_run::read_any(&self.guards.backend.latest().state, loaded.name())
             .map(|(time, _)| time.0);
         if let Some(tick) = &self.latest
@@ -277,7 +277,7 @@ impl RecordedSchedule {
     }
 
     /// Brings the records in the log up to date. Returns whether they are.
-    pub(super) async fn save(&mut self, loaded: &LoadedPlugin) -> bool {
+    pub(super) async fn save(&mut self, loaded: &LoadedJob) -> bool {
         let plugin = loaded.name();
         let is_needed =
             |run: &&OpenRun| run.is_tracked(loaded) || run.attempt.is_some() || run.delay.is_some();

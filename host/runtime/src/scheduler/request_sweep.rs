@@ -13,8 +13,8 @@ use crate::control::requested::queue;
 use crate::control::{self, ControlError};
 use crate::model::error::chain;
 use crate::model::heartbeat::Heartbeat;
-use crate::model::status::PluginState;
-use crate::source::PluginSet;
+use crate::model::status::JobState;
+use crate::source::JobSet;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long no node may have a plugin before its requests are cancelled. A node may be
@@ -27,7 +27,7 @@ const HISTORY_OUTAGE: Duration = Duration::from_secs(600);
 /// The most outcomes that move to the history together.
 const ARCHIVE_BATCH: usize = 128;
 
-pub(super) const FILE_REMOVED: &str = "the plugin's file was removed";
+pub(super) const FILE_REMOVED: &str = "the job's file was removed";
 
 pub(super) struct Sweep<'a> {
     owner: &'a QueueOwner,
@@ -40,7 +40,7 @@ pub(super) struct Sweep<'a> {
 }
 
 /// Sweeps until the term ends. A round without requests makes no queries.
-pub(super) async fn sweep_requests(owner: &QueueOwner, set: watch::Receiver<Arc<PluginSet>>) {
+pub(super) async fn sweep_requests(owner: &QueueOwner, set: watch::Receiver<Arc<JobSet>>) {
     let mut sweep = Sweep::new(owner);
     let rounds = async {
         loop {
@@ -69,12 +69,12 @@ impl<'a> Sweep<'a> {
         let state = &self.owner.log().view().state;
         self.keys.extend(self.changes.advance(state));
         self.keys
-            .retain(|key| queue::plugin_of_key(key).is_some() && state.kv_get(key).is_some());
-        let plugins = self.keys.iter().filter_map(|key| queue::plugin_of_key(key));
+            .retain(|key| queue::job_of_key(key).is_some() && state.kv_get(key).is_some());
+        let plugins = self.keys.iter().filter_map(|key| queue::job_of_key(key));
         plugins.map(str::to_owned).collect()
     }
 
-    pub(super) async fn round(&mut self, set: &PluginSet) {
+    pub(super) async fn round(&mut self, set: &JobSet) {
         let plugins = self.plugins();
         self.absent
             .retain(|name, _| plugins.contains(name.as_str()));
@@ -98,7 +98,7 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    async fn sweep(&mut self, set: &PluginSet, plugin: &str) -> Result<(), ControlError> {
+    async fn sweep(&mut self, set: &JobSet, plugin: &str) -> Result<(), ControlError> {
         let owner = self.owner;
         let view = owner.log().view();
         let is_gone = self.is_gone(set, plugin).await?;
@@ -142,7 +142,7 @@ impl<'a> Sweep<'a> {
     }
 
     /// Whether a plugin's file was removed while this node was not watching.
-    async fn is_gone(&mut self, set: &PluginSet, plugin: &str) -> Result<bool, ControlError> {
+    async fn is_gone(&mut self, set: &JobSet, plugin: &str) -> Result<bool, ControlError> {
         let log = self.owner.log();
         let is_deployed = || {
             control::latest(&log.view().state, plugin)
@@ -163,7 +163,7 @@ impl<'a> Sweep<'a> {
         Ok(nodes.iter().all(|node| {
             Heartbeat::of(node)
                 .plugin(plugin)
-                .is_none_or(|plugin| plugin.state == PluginState::Absent)
+                .is_none_or(|plugin| plugin.state == JobState::Absent)
         }))
     }
 }

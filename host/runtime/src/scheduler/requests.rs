@@ -35,7 +35,7 @@ use crate::model::run_id::RunIdentity;
 use crate::model::runs::Run;
 use crate::model::status::WantedState;
 use crate::model::trigger::RunTrigger;
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// Maximum number of requests that one tick serves.
 const MAX_COMBINED: usize = 100;
@@ -216,7 +216,7 @@ impl Requests {
     }
 
     /// The state of the first request.
-    pub(super) async fn queue(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Queue {
+    pub(super) async fn queue(&mut self, loaded: &LoadedJob, set: &JobSet) -> Queue {
         if let Some(request) = self.serving.first() {
             return Queue::Running(trigger(request));
         }
@@ -232,11 +232,7 @@ impl Requests {
 
     /// Claims the requests that are ready, and ends those that cannot go on. Returns the trigger of
     /// the remaining ones.
-    pub(super) async fn claim(
-        &mut self,
-        loaded: &LoadedPlugin,
-        set: &PluginSet,
-    ) -> Option<Trigger> {
+    pub(super) async fn claim(&mut self, loaded: &LoadedJob, set: &JobSet) -> Option<Trigger> {
         let mut next = self.next(loaded, set);
         if self.serving.is_empty() && self.pause(loaded, &next).await.is_some() {
             return None;
@@ -292,7 +288,7 @@ impl Requests {
     }
 
     /// The waiting requests that can start a run, or join the current one.
-    fn next(&self, loaded: &LoadedPlugin, set: &PluginSet) -> Vec<Pending> {
+    fn next(&self, loaded: &LoadedJob, set: &JobSet) -> Vec<Pending> {
         let state = &self.owner.log().view().state;
         let mut next: Vec<Pending> = Vec::new();
         for request in queue::active(state, &self.plugin) {
@@ -317,7 +313,7 @@ impl Requests {
 
     /// Until when these requests must wait, for their backoff or for the holder of the plugin's
     /// previous lease.
-    async fn pause(&mut self, loaded: &LoadedPlugin, next: &[Pending]) -> Option<BootInstant> {
+    async fn pause(&mut self, loaded: &LoadedJob, next: &[Pending]) -> Option<BootInstant> {
         let clock = &self.owner.clock;
         let own = self.own_claim().lease;
         let mut claims = next
@@ -350,7 +346,7 @@ impl Requests {
     /// history entry that the tick completed.
     pub(super) async fn settle(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
         run: Option<Run>,
     ) -> Vec<RequestedRun> {
@@ -433,7 +429,7 @@ impl Requests {
     }
 
     /// Takes out the requests that have no attempt left, and fails them.
-    async fn end_exhausted(&mut self, loaded: &LoadedPlugin, requests: &mut Vec<Pending>) {
+    async fn end_exhausted(&mut self, loaded: &LoadedJob, requests: &mut Vec<Pending>) {
         let limit = request_attempts::limit(loaded);
         let exhausted = requests.extract_if(.., |request| request.progress.unsuccessful >= limit);
         let outcomes: Vec<_> = exhausted
@@ -444,7 +440,7 @@ impl Requests {
     }
 
     /// Ends the current attempt. The next one, if any is left, waits at least `after`.
-    async fn retry(&mut self, loaded: &LoadedPlugin, after: Duration) {
+    async fn retry(&mut self, loaded: &LoadedJob, after: Duration) {
         let mut served = std::mem::take(&mut self.serving);
         self.end_exhausted(loaded, &mut served).await;
         let now = self.now().await;
@@ -548,7 +544,7 @@ fn completed(request: &Pending) -> RequestedRun {
 }
 
 /// Why a tick would not do what the request asks, or could do it twice.
-fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<String> {
+fn refusal(request: &Pending, loaded: &LoadedJob, state: &State) -> Option<String> {
     if request.is_damaged {
         return Some("its record cannot be read, so its input is unknown".to_owned());
     }
@@ -569,7 +565,7 @@ fn refusal(request: &Pending, loaded: &LoadedPlugin, state: &State) -> Option<St
 /// it vouches for its start, but not for the point at which a part of it ended.
 fn may_have_run_unrecorded(
     request: &Pending,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     state: &State,
     now: UnixMillis,
 ) -> bool {
@@ -597,7 +593,7 @@ fn give_up(request: &Pending) -> RequestedRun {
     request.record(RunState::Failed, Some(reason))
 }
 
-fn cancellation(request: &Pending, state: &State, set: &PluginSet) -> Option<String> {
+fn cancellation(request: &Pending, state: &State, set: &JobSet) -> Option<String> {
     let is_orphaned = set.orphaned_requests.contains(&request.key);
     request
         .cancellation(state)
@@ -605,14 +601,14 @@ fn cancellation(request: &Pending, state: &State, set: &PluginSet) -> Option<Str
 }
 
 /// Whether an input has any effect. The host itself reads the approval of an orphan sweep.
-fn reads_input(loaded: &LoadedPlugin) -> bool {
+fn reads_input(loaded: &LoadedJob) -> bool {
     let manifest = loaded.manifest();
     manifest.grants.contains(&Grant::RUN_INPUT) || manifest.grants.contains(&Grant::FIND_ORPHANS)
 }
 
 /// Whether this node has yet to try the latest revision. A run that is requested after a change
 /// is meant for the changed plugin.
-pub(super) fn is_being_replaced(loaded: &LoadedPlugin, set: &PluginSet, state: &State) -> bool {
+pub(super) fn is_being_replaced(loaded: &LoadedJob, set: &JobSet, state: &State) -> bool {
     let Some(Ok(latest)) = control::latest(state, loaded.name()) else {
         return false;
     };

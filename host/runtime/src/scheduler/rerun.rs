@@ -1,7 +1,7 @@
 //! Decides whether a single pass starts a plugin again after it has finished.
 
 use super::TickResult;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// What a plugin has done in a pass so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) enum Rerun {
 }
 
 impl PassActivity {
-    pub(super) fn add(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) {
+    pub(super) fn add(&mut self, loaded: &LoadedJob, ticked: &TickResult) {
         self.has_acted_outside |= ticked.noted.has_acted_outside();
         self.has_run_sql |= ticked.noted.has_run_sql();
         self.reports_more |= loaded.is_builtin || ticked.more;

@@ -14,7 +14,7 @@ use crate::control::stand_in::has_effects;
 use crate::control::write::{WriteOptions, write_revision};
 use crate::control::{self, Action, Record, Revision, WriteOutcome};
 use crate::model::not_exercised::NotExercised;
-use crate::source::{LoadedPlugin, Viability};
+use crate::source::{LoadedJob, Viability};
 
 /// How long the search for a version that can run may take. The last one tried then counts as such.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
@@ -22,7 +22,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
 /// Writes the revisions of one plugin.
 pub(super) struct RevisionWriter<'a> {
     pub(super) term: &'a TermContext,
-    pub(super) running: &'a LoadedPlugin,
+    pub(super) running: &'a LoadedJob,
     /// Cancelled when the plugin's task is to end.
     pub(super) stop: &'a CancellationToken,
 }
@@ -54,7 +54,7 @@ impl RevisionWriter<'_> {
                 revision = number,
                 error = why,
                 "new revision is failing and cannot be rolled back: no earlier revision is safe \
-                 to restore; deploy a fix or disable the plugin"
+                 to restore; deploy a fix or disable the job"
             );
         };
         if let Some(advice) = manual_rollback(&view.state, plugin, &target, self.builtin().as_ref())

@@ -19,7 +19,7 @@ use crate::control::unproven::{awaited_promotion, mark_unproven, why_unproven};
 use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
 use crate::model::trigger::RunTrigger;
-use crate::source::{Canary, LoadedPlugin};
+use crate::source::{Canary, LoadedJob};
 
 /// Longest backoff of a revision that further failures would roll back.
 const PROBATION_BACKOFF: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ const PROBATION_BACKOFF: Duration = Duration::from_secs(2);
 pub(super) async fn canary_tick(
     term: &TermContext,
     history: &RunRecorder,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     mirror: Mirror,
     occasion: Occasion,
     stop: &CancellationToken,
@@ -53,7 +53,7 @@ pub(super) async fn canary_tick(
 pub(super) async fn count_canary_run(
     term: &TermContext,
     history: &RunRecorder,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     ticked: &TickResult,
     stop: &CancellationToken,
 ) {
@@ -77,7 +77,7 @@ pub(super) async fn count_canary_run(
 async fn carry_out(
     term: &TermContext,
     history: &RunRecorder,
-    (loaded, canary): (&LoadedPlugin, &Canary),
+    (loaded, canary): (&LoadedJob, &Canary),
     step: CanaryStep,
     stop: &CancellationToken,
 ) -> CanaryStatus {
@@ -159,7 +159,7 @@ async fn record_if_unproven(
 /// undecided, a failed scheduled tick is retried sooner.
 pub(super) async fn judge(
     term: &TermContext,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     ticked: &TickResult,
     stop: &CancellationToken,
 ) {

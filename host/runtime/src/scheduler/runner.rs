@@ -26,7 +26,7 @@ use super::runs::RunRecorder;
 use super::status::TickStatus;
 use super::tally::RunTally;
 use super::waiting::Waiting;
-use super::{LeaderIdentity, PluginStats, TickResult, tick};
+use super::{JobStats, LeaderIdentity, TickResult, tick};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::RequestedRun;
 use crate::control::pass_run::PassRun;
@@ -43,7 +43,7 @@ use crate::model::tick::TickOutcome;
 use crate::model::totals::Totals;
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::{Wait, WaitCause};
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 use crate::tasks::TermTasks;
 use crate::tasks::health::HealthCache;
 
@@ -52,7 +52,7 @@ use crate::tasks::health::HealthCache;
 pub(crate) struct Leader {
     pub(crate) tasks: Arc<TermTasks<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
-    pub(crate) stats: Arc<PluginStats>,
+    pub(crate) stats: Arc<JobStats>,
     pub(crate) job_health: Arc<HealthCache>,
     /// The named lease; `None` for the shared lease.
     pub(crate) lease: Option<String>,
@@ -110,7 +110,7 @@ impl Runner {
     }
 
     /// The state of the plugin's first request.
-    pub(super) async fn queue(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Queue {
+    pub(super) async fn queue(&mut self, loaded: &LoadedJob, set: &JobSet) -> Queue {
         self.requests.queue(loaded, set).await
     }
 
@@ -118,8 +118,8 @@ impl Runner {
     /// after all, and the last request that has failed instead.
     pub(super) async fn claim(
         &mut self,
-        loaded: &LoadedPlugin,
-        set: &PluginSet,
+        loaded: &LoadedJob,
+        set: &JobSet,
     ) -> (Option<Trigger>, Option<RequestedRun>) {
         let is_new_run = !self.requests.is_serving();
         let claimed = Box::pin(self.requests.claim(loaded, set)).await;
@@ -154,7 +154,7 @@ impl Runner {
     /// What keeps the next tick from applying its run twice.
     async fn retry_guard(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         identity: &RunIdentity,
         scheduled: Option<&Offer>,
     ) -> Result<RetryGuard, BackendError> {
@@ -248,8 +248,8 @@ impl Runner {
 
     async fn recent_entries(&self) -> Result<Vec<RunRecord>, BackendError> {
         let records = self.leader.tasks.guards.backend.log.records();
-        let of_plugin = RowKind::Runs(Some(&self.plugin)).all();
-        let entries = RunHistory::Records(&records).newest(of_plugin, RECENT_ENTRIES);
+        let of_job = RowKind::Runs(Some(&self.plugin)).all();
+        let entries = RunHistory::Records(&records).newest(of_job, RECENT_ENTRIES);
         entries.await.map_err(|error| {
             BackendError::Unavailable(format!("cannot read the run history: {}", chain(&error)))
         })
@@ -260,7 +260,7 @@ impl Runner {
     /// [`Self::settle`] must follow.
     pub(super) async fn tick(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         trigger: RunTrigger,
         scheduled: Option<Offer>,
         control: Control,
@@ -409,7 +409,7 @@ impl Runner {
     /// that have ended.
     pub(super) async fn settle(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
     ) -> Vec<RequestedRun> {
         let totals = self.totals_after(ticked).unwrap_or_default();
@@ -436,7 +436,7 @@ impl Runner {
     /// Reports and returns a request whose failure its last tick does not fully describe.
     async fn report_given_up(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         run: Option<&RunIdentity>,
     ) -> Option<RequestedRun> {
         let request = self.requests.given_up.take()?;

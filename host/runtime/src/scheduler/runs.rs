@@ -25,7 +25,7 @@ use crate::model::run_id::RunIdentity;
 use crate::model::runs::{self, Run};
 use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
-use crate::source::{Canary, LoadedPlugin};
+use crate::source::{Canary, LoadedJob};
 
 /// How long short ticks can stay unwritten.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
@@ -101,7 +101,7 @@ struct OpenEntry {
 }
 
 impl OpenEntry {
-    fn new(record: RunRecord, loaded: &LoadedPlugin, first: &TickResult) -> Self {
+    fn new(record: RunRecord, loaded: &LoadedJob, first: &TickResult) -> Self {
         Self {
             record: RunRecord {
                 started: first.started,
@@ -124,7 +124,7 @@ impl OpenEntry {
         self.run.as_ref().map(|own| &own.id) == run.map(|other| &other.id)
     }
 
-    fn takes(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+    fn takes(&self, loaded: &LoadedJob, ticked: &TickResult) -> bool {
         self.is_of_run(ticked.context.run.as_ref())
             && self.request_ids == ticked.context.requests
             && self.revision == loaded.revision
@@ -179,7 +179,7 @@ impl RunRecorder {
     /// Adds a tick, after which its run has these totals. Returns its entry if that is written now.
     pub(super) async fn note(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
         totals: Totals,
     ) -> Option<Run> {
@@ -218,7 +218,7 @@ impl RunRecorder {
     /// Adds a tick that has only waited to its run's entry, if that is open. It is no reason to write.
     pub(super) async fn note_wait(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
     ) -> Option<Run> {
         if let Some(entry) = (self.entry.as_mut()).filter(|entry| entry.takes(loaded, ticked)) {
@@ -318,7 +318,7 @@ impl RunRecorder {
     /// Records the [end](RunDetail::of_end) of a run that has not succeeded.
     pub(super) async fn given_up(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         outcome: RunOutcome,
         summary: String,
         mut detail: RunDetail,
@@ -330,7 +330,7 @@ impl RunRecorder {
     /// Writes an entry that has no live ticks.
     async fn write_event(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         outcome: RunOutcome,
         summary: String,
         detail: &RunDetail,
@@ -344,7 +344,7 @@ impl RunRecorder {
         self.write(record, 0).await;
     }
 
-    fn record(&self, loaded: &LoadedPlugin) -> RunRecord {
+    fn record(&self, loaded: &LoadedJob) -> RunRecord {
         let now = self.clock().unix();
         RunRecord {
             id: 0,

@@ -11,17 +11,17 @@ use aedile_log::{is_void, until_void};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::plugin_task::run_plugin;
+use super::job_task::run_job;
 use super::requests::QueueOwner;
 use super::wakeups::Wakeups;
-use super::{Leader, LeaderIdentity, PluginStats, backups, housekeeping, ownership};
+use super::{JobStats, Leader, LeaderIdentity, backups, housekeeping, ownership};
 use crate::backend::{Backend as _, BackendError, Live};
 use crate::control::StepDown;
 use crate::control::stop_file::StopList;
 use crate::guard::Guards;
 use crate::model::stop_progress::StopProgress;
 use crate::model::watchdog::Watchdog;
-use crate::source::PluginSet;
+use crate::source::JobSet;
 use crate::tasks::TermTasks;
 use crate::tasks::handover::RECORDING_LIMIT;
 use crate::tasks::health::HealthCache;
@@ -40,7 +40,7 @@ pub(crate) struct TermContext {
     pub(crate) guards: Arc<Guards<Live>>,
     pub(crate) tasks: Arc<TermTasks<Live>>,
     pub(crate) identity: Arc<LeaderIdentity>,
-    pub(crate) stats: Arc<PluginStats>,
+    pub(crate) stats: Arc<JobStats>,
     pub(crate) job_health: Arc<HealthCache>,
     pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) wakeups: Arc<Wakeups>,
@@ -97,7 +97,7 @@ impl TermContext {
 
 /// Runs the term until the authority ends or `soft` is cancelled. On return, every tick has
 /// ended and every request has been answered.
-pub(crate) async fn run_term(term: Arc<TermContext>, mut set: watch::Receiver<Arc<PluginSet>>) {
+pub(crate) async fn run_term(term: Arc<TermContext>, mut set: watch::Receiver<Arc<JobSet>>) {
     if caught_up(&term).await {
         let dispatch = term.wakeups.dispatch(term.backend(), set.clone());
         tokio::select! {
@@ -150,7 +150,7 @@ async fn unused_claims(
     }
 }
 
-async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>) {
+async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<JobSet>>) {
     let mut tasks: JoinSet<()> = JoinSet::new();
     let mut names: HashMap<tokio::task::Id, String> = HashMap::new();
     let mut running: BTreeMap<String, CancellationToken> = BTreeMap::new();
@@ -171,7 +171,7 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
             }
             let stop = term.soft.child_token();
             running.insert(name.clone(), stop.clone());
-            let task = run_plugin(term.clone(), name.clone(), set.clone(), stop);
+            let task = run_job(term.clone(), name.clone(), set.clone(), stop);
             names.insert(tasks.spawn(task).id(), name.clone());
         }
         tokio::select! {
@@ -193,7 +193,7 @@ async fn run(term: &Arc<TermContext>, set: &mut watch::Receiver<Arc<PluginSet>>)
                 let id = match &ended {
                     Ok((id, ())) => *id,
                     Err(error) => {
-                        tracing::error!(%error, "plugin task failed; restarting it");
+                        tracing::error!(%error, "job task failed; restarting it");
                         error.id()
                     }
                 };

@@ -28,7 +28,7 @@ use crate::model::schedule::Failure;
 use crate::model::tick::{TickOutcome, describe};
 use crate::model::totals::Totals;
 use crate::model::trigger::{Items, RunTrigger};
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 use crate::tasks::TermTasks;
 use crate::tasks::files::file_bytes;
 use crate::tasks::handover::Reprieve;
@@ -267,7 +267,7 @@ impl TickResult {
 /// or keep it from starting.
 pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     tasks: &Arc<TermTasks<B>>,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     identity: &LeaderIdentity,
     control: Control,
     prepare: impl FnOnce(&mut PluginHost<B>) -> Result<(), BackendError>,
@@ -318,7 +318,7 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
 /// Runs one tick on a view, with this seed. `wrap` can intercept its host calls.
 pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
     tasks: &Arc<TermTasks<B>>,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     identity: &LeaderIdentity,
     control: Control,
     (view, seed): (Arc<View>, u64),
@@ -435,7 +435,7 @@ fn reported(end: &TickEnd, settled: TickOutcome, noted: &TickRecord) -> (TickOut
 /// Records the module's state version before the module can write state of that version.
 async fn raise_state_version<B: Backend>(
     guards: &Guards<B>,
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     view: &View,
 ) -> Result<(), BackendError> {
     let name = loaded.name();

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::backend::{ClockJump, Live};
 use crate::control::key_subject::subject;
 use crate::model::{lineage, lock};
-use crate::source::PluginSet;
+use crate::source::JobSet;
 
 /// The alarms of one term's plugins.
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl Wakeups {
     pub(super) async fn dispatch(
         &self,
         backend: &Live,
-        mut sets: watch::Receiver<Arc<PluginSet>>,
+        mut sets: watch::Receiver<Arc<JobSet>>,
     ) -> Infallible {
         let mut views = backend.log.views();
         let mut keys = KeyWatch::new(&backend.log.view().state);

@@ -20,7 +20,7 @@ use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
-use super::load::{GrantSource, LoadedPlugin, load};
+use super::load::{GrantSource, LoadedJob, load};
 use super::{Problem, SettingsFile};
 use crate::control::stand_in::{Behaviour, NO_STAND_IN};
 use crate::model::error::chain;
@@ -54,7 +54,7 @@ struct Content {
     signature: Option<String>,
 }
 
-type Outcome = Result<Arc<LoadedPlugin>, Refused>;
+type Outcome = Result<Arc<LoadedJob>, Refused>;
 
 #[derive(Debug, Default)]
 struct File {
@@ -65,7 +65,7 @@ struct File {
     /// When the module was first found missing.
     missing: Option<BootInstant>,
     /// The running version.
-    loaded: Option<Arc<LoadedPlugin>>,
+    loaded: Option<Arc<LoadedJob>>,
     /// The attempt in progress, which dropping cancels, and the settings file that it read.
     loading: Option<(AbortOnDropHandle<Outcome>, Option<PathBuf>)>,
     /// Why the last load attempt failed.
@@ -246,10 +246,10 @@ impl Directory {
 
     /// Picks one plugin per name and reports the rest as problems. The file that already
     /// runs under a name keeps it.
-    pub(crate) fn resolve(&mut self) -> (Vec<Arc<LoadedPlugin>>, Vec<Problem>) {
+    pub(crate) fn resolve(&mut self) -> (Vec<Arc<LoadedJob>>, Vec<Problem>) {
         let mut problems: Vec<Problem> = self.unreadable.iter().cloned().collect();
         problems.extend(self.files.values().filter_map(|file| file.problem.clone()));
-        let mut by_name: BTreeMap<String, Vec<(PathBuf, Arc<LoadedPlugin>)>> = BTreeMap::new();
+        let mut by_name: BTreeMap<String, Vec<(PathBuf, Arc<LoadedJob>)>> = BTreeMap::new();
         for (path, file) in &self.files {
             if let Some(loaded) = &file.loaded {
                 let name = loaded.name().to_owned();
@@ -281,7 +281,7 @@ impl Directory {
                 } else {
                     let other = owner.as_deref().unwrap_or(Path::new(""));
                     format!(
-                        "the plugin `{name}` already runs from {}; remove one of the two",
+                        "the job `{name}` already runs from {}; remove one of the two",
                         other.display()
                     )
                 };
@@ -362,7 +362,7 @@ impl File {
                     digest = loaded.plugin.digest(),
                     file = %path.display(),
                     settings = %settings_file.as_deref().unwrap_or(Path::new("none")).display(),
-                    "plugin loaded"
+                    "job loaded"
                 );
                 self.loaded = Some(loaded);
                 self.problem = None;
@@ -389,13 +389,13 @@ impl File {
                         self.loaded = Some(Arc::new(loaded.disabled()));
                     }
                 }
-                let runs = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
+                let runs = |loaded: &Arc<LoadedJob>| loaded.settings.enabled;
                 let keeps_running = self.loaded.as_ref().is_some_and(runs);
                 let verdict = match persistence {
                     Persistence::Temporary => "is not available yet",
                     Persistence::Uncertain | Persistence::Permanent => "refused",
                 };
-                tracing::warn!(file = %path.display(), keeps_running, reason = %text, "plugin {verdict}");
+                tracing::warn!(file = %path.display(), keeps_running, reason = %text, "job {verdict}");
                 self.problem = Some(Problem {
                     origin: Origin::of_path(path),
                     plugin,
@@ -430,7 +430,7 @@ async fn ready(
     content: Content,
     engine: &Engine,
     trust: &Trust,
-) -> Result<Arc<LoadedPlugin>, Refused> {
+) -> Result<Arc<LoadedJob>, Refused> {
     let Content {
         bytes,
         settings,

@@ -85,7 +85,7 @@ impl LoadFailure {
         Self::new(text, Persistence::Permanent)
     }
 
-    pub(super) fn of_plugin(self, name: &str) -> Self {
+    pub(super) fn of_job(self, name: &str) -> Self {
         Self {
             plugin: Some(name.to_owned()),
             ..self

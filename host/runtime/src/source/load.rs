@@ -27,7 +27,7 @@ const BUILTIN_RETRIES: u32 = 3;
 
 /// A plugin that is ready to run.
 #[derive(Clone, Debug)]
-pub(crate) struct LoadedPlugin {
+pub(crate) struct LoadedJob {
     /// The name in the manifest, with a suffix for an instance.
     pub(crate) name: String,
     pub(crate) plugin: Plugin,
@@ -55,10 +55,10 @@ pub(crate) struct Canary {
     pub(crate) revision: u64,
     /// Runs required for promotion.
     pub(crate) runs: u32,
-    pub(crate) loaded: Arc<LoadedPlugin>,
+    pub(crate) loaded: Arc<LoadedJob>,
 }
 
-impl LoadedPlugin {
+impl LoadedJob {
     pub(crate) fn manifest(&self) -> &Manifest {
         self.plugin.manifest()
     }
@@ -130,13 +130,13 @@ pub(super) async fn load_builtins(
     engine: &Engine,
     clock: &SharedClock,
     builtins: &[Builtin],
-) -> Vec<Result<Arc<LoadedPlugin>, LoadFailure>> {
+) -> Vec<Result<Arc<LoadedJob>, LoadFailure>> {
     let loads = stream::iter(builtins.to_vec()).map(|builtin: Builtin| async move {
         for before in 0..BUILTIN_RETRIES {
             match load_builtin(engine, builtin.clone()).await {
                 Err(failure) if failure.persistence == Persistence::Temporary => {
                     let (plugin, reason) = (&builtin.name, failure.text);
-                    tracing::warn!(plugin, %reason, "plugin is not available yet");
+                    tracing::warn!(plugin, %reason, "job is not available yet");
                     clock.sleep(backoff(before)).await;
                 }
                 outcome => return outcome,
@@ -150,7 +150,7 @@ pub(super) async fn load_builtins(
         .await
 }
 
-async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedPlugin>, LoadFailure> {
+async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedJob>, LoadFailure> {
     let Builtin {
         bytes, settings, ..
     } = builtin;
@@ -173,14 +173,14 @@ pub(crate) async fn load(
     mut settings: JobSpec,
     grant_source: GrantSource,
     origin: Origin,
-) -> Result<Arc<LoadedPlugin>, LoadFailure> {
+) -> Result<Arc<LoadedJob>, LoadFailure> {
     if grant_source == GrantSource::Builtin && !settings.enabled {
         // Most are never enabled, and compiling them would dominate startup.
         let plugin = engine.load_deferred(bytes)?;
         return ready(plugin, settings, origin, None).await.map(Arc::new);
     }
     let manifest = engine.inspect(&bytes)?.manifest;
-    let named = |failure: LoadFailure| failure.of_plugin(&manifest.name);
+    let named = |failure: LoadFailure| failure.of_job(&manifest.name);
     let failure = |text: String| named(LoadFailure::refusal(text));
     let granted = match grant_source {
         GrantSource::Builtin => {
@@ -235,7 +235,7 @@ pub(crate) async fn ready(
     settings: JobSpec,
     origin: Origin,
     revision: Option<u64>,
-) -> Result<LoadedPlugin, LoadFailure> {
+) -> Result<LoadedJob, LoadFailure> {
     if settings.lease.is_some() {
         check_declared_lease(plugin.manifest()).map_err(LoadFailure::refusal)?;
     }
@@ -250,7 +250,7 @@ pub(crate) async fn ready(
             return Err(LoadFailure::refusal(text));
         }
     }
-    Ok(LoadedPlugin {
+    Ok(LoadedJob {
         name: plugin.manifest().name.clone(),
         plugin,
         _shared: None,
@@ -311,7 +311,7 @@ fn missing_grants_error(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant])
         ""
     };
     format!(
-        "the plugin is missing grants ({}){destructive}; to grant them, put this in its \
+        "the job is missing grants ({}){destructive}; to grant them, put this in its \
          settings file: grants = [{}]",
         quoted(&mut lacking.iter().copied()),
         quoted(&mut all.into_iter()),

@@ -11,12 +11,12 @@ mod watch;
 
 pub(crate) use deployed::{RevisionLoader, Viability};
 pub use failure::{LoadFault, Persistence};
-pub(crate) use load::{Canary, GrantSource, LoadedPlugin, load};
+pub(crate) use load::{Canary, GrantSource, LoadedJob, load};
 pub use settings::{
     SETTINGS_KEYS, SettingsError, check_keys, parse_settings, settings_of, settings_warnings,
     warnings_of,
 };
 pub use settings_file::SettingsFile;
-pub(crate) use watch::{DeploySource, PluginSet, Sources, load_timeout};
+pub(crate) use watch::{DeploySource, JobSet, Sources, load_timeout};
 
 pub use crate::model::report::Problem;

@@ -75,7 +75,7 @@ pub(super) fn parse_with_defaults(
     })?;
     check_keys(&table, "", &SETTINGS_KEYS)?;
     for warning in warnings_of(&table) {
-        tracing::warn!("plugin settings: {warning}");
+        tracing::warn!("job settings: {warning}");
     }
     settings_of(&table, defaults)
 }

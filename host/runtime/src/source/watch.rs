@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 use super::Problem;
 use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
-use super::load::{LoadedPlugin, load_builtins};
-use crate::backend::PluginLookup;
+use super::load::{LoadedJob, load_builtins};
+use crate::backend::JobLookup;
 use crate::control;
 use crate::control::requested::queue;
 use crate::control::upgrade::LATER_BUILTINS;
@@ -54,8 +54,8 @@ pub(crate) struct DeploySource<'a> {
 
 /// The loaded plugins by name, and the load failures.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PluginSet {
-    pub(crate) plugins: BTreeMap<String, Arc<LoadedPlugin>>,
+pub(crate) struct JobSet {
+    pub(crate) plugins: BTreeMap<String, Arc<LoadedJob>>,
     pub(crate) problems: Vec<Problem>,
     /// Rollout status of the deployed plugins.
     pub(crate) deployed: BTreeMap<String, Deployed>,
@@ -67,7 +67,7 @@ pub(crate) struct PluginSet {
     pub(crate) orphaned_requests: BTreeSet<String>,
 }
 
-impl PluginSet {
+impl JobSet {
     /// The name of the plugin that does the work of a grant, or `none`. An enabled one is preferred,
     /// and then a built-in one.
     pub(crate) fn responsible_for(&self, grant: &str) -> String {
@@ -85,7 +85,7 @@ impl PluginSet {
     }
 }
 
-impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
+impl JobLookup for watch::Receiver<Arc<JobSet>> {
     fn version(&self, plugin: &str) -> String {
         let set = self.borrow();
         let loaded = set.plugins.get(plugin);
@@ -104,7 +104,7 @@ impl PluginLookup for watch::Receiver<Arc<PluginSet>> {
 pub(crate) struct Sources {
     engine: Arc<Engine>,
     clock: SharedClock,
-    builtins: Vec<Arc<LoadedPlugin>>,
+    builtins: Vec<Arc<LoadedJob>>,
     builtin_grants: Arc<BTreeMap<String, Vec<String>>>,
     deployed: Deployments,
     directory: Option<Directory>,
@@ -119,7 +119,7 @@ impl Sources {
         engine: Arc<Engine>,
         clock: SharedClock,
         origin: DeploySource<'_>,
-    ) -> Result<(Self, PluginSet), RuntimeError> {
+    ) -> Result<(Self, JobSet), RuntimeError> {
         let mut builtins = Vec::with_capacity(options.builtins.len());
         let results = load_builtins(&engine, &clock, &options.builtins).await;
         for (builtin, loaded) in options.builtins.iter().zip(results) {
@@ -197,9 +197,9 @@ impl Sources {
         // Wait, or the node would briefly run a built-in module that a deploy has replaced.
         // The wait is bounded so that an unreachable store cannot block startup.
         if clock.timeout(bound, deployed.settled()).await.is_err() {
-            tracing::warn!("some deployed plugins are not loaded yet; starting without them");
+            tracing::warn!("some deployed jobs are not loaded yet; starting without them");
         }
-        let grants = |loaded: &Arc<LoadedPlugin>| {
+        let grants = |loaded: &Arc<LoadedJob>| {
             let grants = loaded.manifest().grants.iter();
             let prefixes = loaded.settings.kv_prefixes.iter();
             let prefixes = prefixes.map(|prefix| format!("kv-prefix={prefix}"));
@@ -220,12 +220,12 @@ impl Sources {
         Ok((sources, set))
     }
 
-    fn set(&mut self) -> PluginSet {
+    fn set(&mut self) -> JobSet {
         let (found, mut problems) = match &mut self.directory {
             Some(directory) => directory.resolve(),
             None => Default::default(),
         };
-        let mut plugins: BTreeMap<String, Arc<LoadedPlugin>> = self
+        let mut plugins: BTreeMap<String, Arc<LoadedJob>> = self
             .builtins
             .iter()
             .map(|loaded| (loaded.name().to_owned(), loaded.clone()))
@@ -248,7 +248,7 @@ impl Sources {
                     origin: loaded.origin.clone(),
                     plugin: Some(name.to_owned()),
                     text: format!(
-                        "the plugin `{name}` is deployed (revision {revision}), which runs \
+                        "the job `{name}` is deployed (revision {revision}), which runs \
                          instead; remove the file, or the deployment with `aedile plugin remove \
                          {name}`"
                     ),
@@ -257,7 +257,7 @@ impl Sources {
             }
         }
         problems.extend(self.deployed.problems());
-        PluginSet {
+        JobSet {
             plugins,
             problems,
             deployed: self.deployed.status(),
@@ -271,7 +271,7 @@ impl Sources {
     /// cancelled.
     pub(crate) async fn follow(
         mut self,
-        set: Arc<watch::Sender<Arc<PluginSet>>>,
+        set: Arc<watch::Sender<Arc<JobSet>>>,
         mut views: watch::Receiver<Arc<View>>,
         stop: CancellationToken,
         path: Option<std::path::PathBuf>,
@@ -339,7 +339,7 @@ impl Sources {
     }
 
     /// Publishes the set if it has changed.
-    fn publish(&mut self, set: &watch::Sender<Arc<PluginSet>>, views: &watch::Receiver<Arc<View>>) {
+    fn publish(&mut self, set: &watch::Sender<Arc<JobSet>>, views: &watch::Receiver<Arc<View>>) {
         let mut next = self.set();
         let view = views.borrow().clone();
         next.orphaned_requests = set.borrow().orphaned_by(&next, &view.state);
@@ -353,7 +353,7 @@ impl Sources {
     }
 }
 
-impl PluginSet {
+impl JobSet {
     /// Whether this node has the plugin, even if it cannot load it.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.plugins.contains_key(name)

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::model::origin::Origin;
 use crate::plan::plan_pass;
-use crate::source::{GrantSource, LoadedPlugin, load};
+use crate::source::{GrantSource, LoadedJob, load};
 use crate::{
     Builtin, JobSpec, Outcome, Parts, Plan, PlanParts, Runtime, RuntimeError, RuntimeOptions,
     Services, Status,
@@ -267,13 +267,13 @@ impl Cluster {
 pub(crate) use crate::guard::picomq::testing::composite_bytes as composite;
 
 /// A plugin that wants to read the state and to put and delete keys.
-pub(crate) async fn kv_ttl() -> Arc<LoadedPlugin> {
+pub(crate) async fn kv_ttl() -> Arc<LoadedJob> {
     let config = serde_json::json!({ "rules": [{ "prefix": "tmp/", "ttl": "1h" }] });
     builtin(KV_TTL, config).await
 }
 
 /// A module, loaded with the grants of its manifest.
-pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<LoadedPlugin> {
+pub(super) async fn builtin(module: &[u8], config: serde_json::Value) -> Arc<LoadedJob> {
     let engine = new_engine();
     let settings = JobSpec {
         config: serde_json::from_value(config).expect("an object"),

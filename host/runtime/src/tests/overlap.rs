@@ -20,7 +20,7 @@ use crate::guard::{
     StoreTrust,
 };
 use crate::model::entropy::Entropy;
-use crate::source::PluginSet;
+use crate::source::JobSet;
 use crate::tasks::picomq::orphans::OrphanSweeper;
 
 /// Requests in flight. Each deletes one object.
@@ -78,7 +78,7 @@ impl TestEnvironment {
             catch_up: LONG,
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
+            plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
         };
         let guards = Guards::new(
             backend,

@@ -7,7 +7,7 @@ use aedile_state::Command;
 
 use super::cluster::{CLEANER, Cluster, KV_TTL, KV_TTL_NEXT, LONG};
 use crate::guard::picomq::testing::World;
-use crate::{PluginState, Runtime, RuntimeHandle, Services, Status};
+use crate::{JobState, Runtime, RuntimeHandle, Services, Status};
 
 const SETTINGS: &str = r#"
 grants = ["state", "metrics", "commands.put-kv", "commands.delete-kv"]
@@ -40,7 +40,7 @@ fn version<'a>(status: &'a Status, name: &str) -> Option<&'a str> {
 async fn until_it_rests(cluster: &Cluster, handle: &RuntimeHandle, rests: bool) -> Arc<Status> {
     let found = |status: &Status| {
         let ttl = status.plugins.iter().find(|plugin| plugin.name == "kv-ttl");
-        ttl.is_some_and(|ttl| (ttl.state == PluginState::Disabled) == rests)
+        ttl.is_some_and(|ttl| (ttl.state == JobState::Disabled) == rests)
     };
     let what = if rests { "it rests" } else { "it runs again" };
     cluster.until(handle, what, found).await
@@ -143,7 +143,7 @@ async fn a_plugin_file_can_be_added_replaced_broken_and_removed() {
     cluster
         .until(&handle, "it is turned off", |status| {
             let ttl = status.plugins.iter().find(|plugin| plugin.name == "kv-ttl");
-            ttl.is_some_and(|ttl| ttl.state == PluginState::Disabled)
+            ttl.is_some_and(|ttl| ttl.state == JobState::Disabled)
         })
         .await;
     // Disabling needs only this one line.

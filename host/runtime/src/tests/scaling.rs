@@ -18,7 +18,7 @@ use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::model::origin::Origin;
 use crate::scheduler::{LeaderIdentity, tick};
-use crate::source::{GrantSource, PluginSet, load};
+use crate::source::{GrantSource, JobSet, load};
 use crate::tasks::TermTasks;
 
 /// The instructions of one tick of `retention` with a rule for each stream.
@@ -56,7 +56,7 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         catch_up: LONG,
         clock_guard: Arc::default(),
         fence: Fence::shared("nobody", 0),
-        plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
+        plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
     };
     let deferred = Arc::new(DeferredDeletes::new(RetryPolicy::Once));
     let entropy = Arc::new(Entropy::new(Some(1)));

@@ -15,8 +15,8 @@ use crate::backend::Live;
 use crate::guard::picomq::testing::World;
 use crate::guard::{CallLimit, DeferredDeletes, Guards, RetryPolicy, StoreTrust};
 use crate::model::entropy::Entropy;
-use crate::source::PluginSet;
-use crate::{Parts, PluginState, Role, Runtime, Services};
+use crate::source::JobSet;
+use crate::{JobState, Parts, Role, Runtime, Services};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
@@ -112,7 +112,7 @@ async fn overlapping_leaders_clean_each_mark_once() {
             catch_up: Duration::from_secs(10),
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
+            plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
         };
         Guards::new(
             live,
@@ -175,7 +175,7 @@ async fn past_its_authority_a_holder_sends_nothing() {
             catch_up: Duration::from_secs(10),
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            plugins: Box::new(watch::channel(Arc::<PluginSet>::default()).1),
+            plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
         },
         Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
         StoreTrust::new(false),
@@ -232,7 +232,7 @@ async fn one_plugin_that_always_fails_is_quarantined_and_the_others_go_on() {
             status
                 .plugins
                 .iter()
-                .any(|plugin| plugin.state == PluginState::Quarantined)
+                .any(|plugin| plugin.state == JobState::Quarantined)
         })
         .await;
     let ttl = status
@@ -240,7 +240,7 @@ async fn one_plugin_that_always_fails_is_quarantined_and_the_others_go_on() {
         .iter()
         .find(|p| p.name == "kv-ttl")
         .expect("shown");
-    assert_eq!(ttl.state, PluginState::Quarantined);
+    assert_eq!(ttl.state, JobState::Quarantined);
     let error = ttl.error.as_deref().unwrap_or_default();
     assert!(error.contains("commands"), "{error}");
     cluster

@@ -30,7 +30,7 @@ use crate::model::options::RuntimeOptions;
 use crate::model::origin::Origin;
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{LeaderIdentity, TickResult, left_over, tick_on};
-use crate::source::{GrantSource, LoadedPlugin, load};
+use crate::source::{GrantSource, LoadedJob, load};
 use crate::tasks::TermTasks;
 
 /// Maximum ticks per run.
@@ -102,7 +102,7 @@ enum Fault {
 #[derive(Debug)]
 pub(super) struct Runner<'a> {
     environment: &'a TestEnvironment,
-    pub(super) loaded: Arc<LoadedPlugin>,
+    pub(super) loaded: Arc<LoadedJob>,
     identity: LeaderIdentity,
     start: World,
     services: Services,

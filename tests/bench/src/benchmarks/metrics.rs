@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_admin::{AdminOptions, Listener};
 use aedile_log::MetaUrl;
-use aedile_runtime::{PluginStatus, RuntimeOptions};
+use aedile_runtime::{JobReport, RuntimeOptions};
 use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
 use tempfile::TempDir;
@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context) -> anyhow::Result<Vec<Measurement>> {
     let admin = Listener::bind(options).await?.serve(node.observer());
     let mut status = node.watch();
     let all_ticked = status.wait_for(|status| {
-        let ticked = |plugin: &&PluginStatus| plugin.ticks > 0;
+        let ticked = |plugin: &&JobReport| plugin.ticks > 0;
         status.plugins.iter().filter(ticked).count() >= plugins
     });
     let waited = context.clock.timeout(LIMIT, all_ticked).await;

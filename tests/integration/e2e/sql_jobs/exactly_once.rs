@@ -4,7 +4,7 @@
 //! point. The test admits a fixed number of runs, so it knows the balance in advance. A run that
 //! changed its id would be left incomplete.
 
-use aedile_runtime::{PluginStatus, WantedState};
+use aedile_runtime::{JobReport, WantedState};
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::environment::{BOUND, SHORT_TTL, leader};
@@ -314,7 +314,7 @@ impl Scenario {
         let held = self.hold_next_run("open", MID_BATCH).await;
         assert_eq!(held.fields["version"], 1);
         self.site.deploy(self.phase.plugin, 2, &[]);
-        let is_loaded = |plugin: &PluginStatus| {
+        let is_loaded = |plugin: &JobReport| {
             plugin.wanted.as_ref().is_some_and(|wanted| {
                 wanted.version == "2.0.0"
                     && matches!(wanted.state, WantedState::Swapping | WantedState::Running)

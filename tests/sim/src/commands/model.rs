@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_runtime::{PluginState, PluginStatus, WantedState};
+use aedile_runtime::{JobReport, JobState, WantedState};
 use aedile_tests_oracle::{self as oracle, Action, decode_entries};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -350,7 +350,7 @@ impl Model {
 
     /// What has yet to happen once the faults have ended. `accounts` has each node's account of
     /// the cluster's plugins.
-    pub(crate) fn unsettled(&self, accounts: &[Vec<PluginStatus>]) -> Option<String> {
+    pub(crate) fn unsettled(&self, accounts: &[Vec<JobReport>]) -> Option<String> {
         if !self.all_returned {
             return Some("a command has not returned".to_owned());
         }
@@ -360,7 +360,7 @@ impl Model {
             .or_else(|| self.unfinished_request())
     }
 
-    fn unsettled_plugin(&self, plugin: Plugin, accounts: &[Vec<PluginStatus>]) -> Option<String> {
+    fn unsettled_plugin(&self, plugin: Plugin, accounts: &[Vec<JobReport>]) -> Option<String> {
         let name = plugin.name();
         let history = &self.plugins[&plugin];
         let wanted = history.running();
@@ -386,12 +386,12 @@ impl Model {
         if has_canary && plugin != Plugin::Timed && !awaits_operator {
             return Some(format!("the canary of {name} is undecided"));
         }
-        let account = |plugins: &Vec<PluginStatus>| {
+        let account = |plugins: &Vec<JobReport>| {
             let status = plugins.iter().find(|status| status.name == name)?;
             let state = match status.state {
-                PluginState::Absent | PluginState::Disabled => return None,
+                JobState::Absent | JobState::Disabled => return None,
                 // Heartbeats do not report short ticks.
-                PluginState::Running => PluginState::Waiting,
+                JobState::Running => JobState::Waiting,
                 state => state,
             };
             let outcome = status.last.as_ref().map(|last| last.outcome);

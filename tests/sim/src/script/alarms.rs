@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_log::LogHealth;
 use aedile_runtime::control::Uncommitted;
-use aedile_runtime::{PluginState, archive_health, are_parts_blocked};
+use aedile_runtime::{JobState, archive_health, are_parts_blocked};
 
 use super::Sim;
 
@@ -42,7 +42,7 @@ impl Sim {
             let has_quarantined = status
                 .plugins
                 .iter()
-                .any(|plugin| plugin.state == PluginState::Quarantined);
+                .any(|plugin| plugin.state == JobState::Quarantined);
             let is_tripped = status.orphans.is_some_and(|sweep| sweep.held.is_some());
             let uncommitted = Uncommitted::read(&seen.log.view().state).count();
             let conditions = [

@@ -21,7 +21,7 @@ use aedile_clock::{SharedClock, UnixMillis};
 use aedile_engine::Engine;
 use aedile_log::{Log, RunRecord};
 use aedile_runtime::control::{self, Action, ModuleRef, Record, Revision, StoredModule};
-use aedile_runtime::{PluginStatus, Role, Status, WantedState};
+use aedile_runtime::{JobReport, Role, Status, WantedState};
 use aedile_state::{Command, ObjectId, State};
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_support::guests::modules::Module;
@@ -188,7 +188,7 @@ impl Sim {
     }
 
     /// A plugin's status on each node that has it.
-    pub fn plugin(&self, name: &str) -> Vec<PluginStatus> {
+    pub fn plugin(&self, name: &str) -> Vec<JobReport> {
         let nodes = (0..self.0.plan.nodes).filter_map(|node| self.status(node));
         let plugins = nodes.flat_map(|status| status.plugins.clone());
         plugins.filter(|plugin| plugin.name == name).collect()
@@ -278,8 +278,8 @@ impl Sim {
     pub fn wait_for_plugin(
         &mut self,
         name: &str,
-        condition: impl Fn(&PluginStatus) -> bool,
-    ) -> Vec<PluginStatus> {
+        condition: impl Fn(&JobReport) -> bool,
+    ) -> Vec<JobReport> {
         self.wait_until(&format!("{name} has the expected status"), |sim| {
             let all = sim.plugin(name);
             all.len() == sim.0.plan.nodes && all.iter().all(&condition)
@@ -289,7 +289,7 @@ impl Sim {
 
     /// Waits until every node runs this module as its newest revision.
     #[track_caller]
-    pub fn wait_for_module(&mut self, module: &Module) -> Vec<PluginStatus> {
+    pub fn wait_for_module(&mut self, module: &Module) -> Vec<JobReport> {
         let digest = module.digest();
         self.wait_for_plugin(&module.name, |plugin| {
             let state = plugin.wanted.as_ref().map(|wanted| &wanted.state);

@@ -1,18 +1,18 @@
 //! Deploying, swapping, refusing and rolling back revisions.
 
 use aedile_runtime::control::{Action, ModuleRef, revision_key};
-use aedile_runtime::{PluginState, PluginStatus, WantedState};
+use aedile_runtime::{JobReport, JobState, WantedState};
 use aedile_tests_sim::script::Sim;
 use aedile_tests_support::guests::modules::{Module, noter};
 
 use crate::{cluster, key, secs, sole_cleaner};
 
-fn wanted(plugin: &PluginStatus) -> Option<&WantedState> {
+fn wanted(plugin: &JobReport) -> Option<&WantedState> {
     plugin.wanted.as_ref().map(|wanted| &wanted.state)
 }
 
 /// Why the node refuses the newest revision, if it does.
-fn refusal(plugin: &PluginStatus) -> Option<&str> {
+fn refusal(plugin: &JobReport) -> Option<&str> {
     match wanted(plugin)? {
         WantedState::Refused { reason } => Some(reason),
         _ => None,
@@ -162,7 +162,7 @@ fn revision_waits_for_its_grants() {
     let text = format!("{import}\n{}", noter("noter", "greedy", "1"));
     let grants = ["commands.put-kv", "commands.delete-kv"];
     let greedy = Module::of("noter", "0.2.0", &grants, &text);
-    let lacks = |plugin: &PluginStatus, grant: &str| {
+    let lacks = |plugin: &JobReport, grant: &str| {
         let Some(WantedState::NeedsApproval { missing, command }) = wanted(plugin) else {
             return false;
         };
@@ -186,7 +186,7 @@ fn revision_waits_for_its_grants() {
         record.spec.grants.retain(|grant| grant != grants[0])
     });
     sim.wait_for_plugin("noter", |plugin| {
-        lacks(plugin, grants[0]) && plugin.state == PluginState::Absent
+        lacks(plugin, grants[0]) && plugin.state == JobState::Absent
     });
 }
 
@@ -246,7 +246,7 @@ fn invalid_module_does_not_delay_other_plugins() {
     sim.deploy(&bad, |_| {});
     run_version(&mut sim, "0.1.0", "good");
     sim.wait_for_plugin("bad", |plugin| {
-        refusal(plugin).is_some() && plugin.state == PluginState::Absent
+        refusal(plugin).is_some() && plugin.state == JobState::Absent
     });
 }
 
@@ -257,7 +257,7 @@ fn node_leads_without_a_missing_module_and_loads_it_later() {
     sim.deploy_stored(&module, |_| {});
     (0..3).for_each(|node| sim.boot(node));
     sim.wait_for_plugin("noter", |plugin| {
-        plugin.state == PluginState::Absent
+        plugin.state == JobState::Absent
             && refusal(plugin).is_some_and(|text| text.contains("the storage has no module"))
     });
     sim.leader();
@@ -287,9 +287,9 @@ fn wapc_rs_50_deploy_replaces_the_running_version() {
     sim.revise("noter", Action::Disable, |record| {
         record.spec.enabled = false
     });
-    sim.wait_for_plugin("noter", |plugin| plugin.state == PluginState::Disabled);
+    sim.wait_for_plugin("noter", |plugin| plugin.state == JobState::Disabled);
     sim.revise("noter", Action::Enable, |record| record.spec.enabled = true);
-    sim.wait_for_plugin("noter", |plugin| plugin.state != PluginState::Disabled);
+    sim.wait_for_plugin("noter", |plugin| plugin.state != JobState::Disabled);
     sim.revise("noter", Action::Remove, |record| record.removed = true);
     sim.wait_until("no node has it", |sim| sim.plugin("noter").is_empty());
     assert!(sim.has_key(&key("noter", "fourth")));

@@ -143,8 +143,7 @@ impl Session<'_> {
         if let Built::Script(script) = built {
             match self.loader.load(config, &engine, script).await? {
                 Loaded::Ready(plugin) => {
-                    return test::run_plugin(config, scratch, engine, *plugin, &script.module)
-                        .await;
+                    return test::run_job(config, scratch, engine, *plugin, &script.module).await;
                 }
                 Loaded::NeedsFullBuild { reason } => {
                     tracing::warn!("building the whole module: {reason}");

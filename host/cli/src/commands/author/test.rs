@@ -80,11 +80,11 @@ pub(super) async fn run(
     file: &Path,
 ) -> anyhow::Result<Tested> {
     let plugin = environment::plugin(config, &engine, file)?;
-    run_plugin(config, scratch, engine, plugin, file).await
+    run_job(config, scratch, engine, plugin, file).await
 }
 
 /// Tests a plugin that has been read from `file`.
-pub(super) async fn run_plugin(
+pub(super) async fn run_job(
     config: &Config,
     scratch: &Scratch,
     engine: Arc<Engine>,

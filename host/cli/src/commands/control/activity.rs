@@ -33,9 +33,9 @@ async fn print_logs(config: &Config, name: &str, feed: &mut RunFeed) -> anyhow::
     let since = config.since(settings::SINCE, clock.unix().0)?;
     let all = config.switch(settings::EVERY)? || since.is_some();
     let mut runs = feed.poll(if all { usize::MAX } else { LISTED }).await?;
-    if runs.is_empty() && !feed.plugin_exists().await? {
+    if runs.is_empty() && !feed.job_exists().await? {
         return Err(refused(format!(
-            "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
+            "there is no job `{name}`; `aedile plugin list` shows the available jobs"
         )));
     }
     runs.retain(|run| since.is_none_or(|since| run.ended.0 >= since));

@@ -83,7 +83,7 @@ async fn read_state(config: &Config, name: &str) -> anyhow::Result<State> {
         Ok((reader.view().await?, reader.nodes().await?))
     })
     .await?;
-    Keys::new(&view.state, name)?.require_plugin(&nodes)?;
+    Keys::new(&view.state, name)?.require_job(&nodes)?;
     Ok(view.state)
 }
 

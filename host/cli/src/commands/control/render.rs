@@ -75,7 +75,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     }
     if let Some(waiting @ 1..) = report.waiting_runs {
         line(&style.warn(&format!(
-            "  {} waiting for this plugin: aedile runs requested --plugin {name}",
+            "  {} waiting for this job: aedile runs requested --plugin {name}",
             format::count(waiting, "requested run")
         )));
     }

@@ -1,14 +1,14 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
 use aedile_log::NodeRecord;
-use aedile_ops::overview::{Candidate, Overview, PluginVersions};
+use aedile_ops::overview::{Candidate, JobVersions, Overview};
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{Cluster, Listing, Subject, check_name, format, rollout};
 use aedile_runtime::control::{
     self, Damaged, Membership, ModuleRef, Record, Revision, awaited_promotion, latest_number,
     state_version, why_unproven,
 };
-use aedile_runtime::{Heartbeat, PluginStatus, Wanted, WantedState};
+use aedile_runtime::{Heartbeat, JobReport, Wanted, WantedState};
 use aedile_state::State;
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let newest = control::latest(&view.state, name);
     let cluster = cluster(config, None)?;
     let defaults = cluster.builtin_defaults(name)?;
-    let PluginVersions {
+    let JobVersions {
         live, candidate, ..
     } = overview.versions(name, defaults.as_ref());
     let shown = match (&live, &candidate) {
@@ -47,12 +47,12 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
     };
     let local = matches!(&shown, Some(Ok(revision))
         if control::uses_local_settings(&view.state, name, revision.number));
-    let on_nodes: Vec<(&NodeRecord, PluginStatus)> = rollout::live(&overview.nodes, now)
+    let on_nodes: Vec<(&NodeRecord, JobReport)> = rollout::live(&overview.nodes, now)
         .filter_map(|record| Some((record, Heartbeat::of(record).plugin(name)?.clone())))
         .collect();
     if newest.is_none() && defaults.is_none() && on_nodes.is_empty() && status.health.is_none() {
         return Err(refused(format!(
-            "there is no plugin `{name}`; `aedile plugin list` shows the available plugins"
+            "there is no job `{name}`; `aedile plugin list` shows the available jobs"
         )));
     }
     if config.switch(settings::JSON)? {
@@ -292,11 +292,11 @@ fn schedule(record: &Record) -> String {
     text
 }
 
-fn print_nodes(on_nodes: &[(&NodeRecord, PluginStatus)], now: i64) {
+fn print_nodes(on_nodes: &[(&NodeRecord, JobReport)], now: i64) {
     output::line("");
     output::line(&Style::stdout().bold("on the nodes"));
     if on_nodes.is_empty() {
-        output::line("  no live node reports this plugin");
+        output::line("  no live node reports this job");
         return;
     }
     let mut table = Table::new(&[
@@ -439,7 +439,7 @@ fn digest(record: &Record) -> String {
 }
 
 /// What the operator wants of a plugin's latest revision.
-fn desired_state(latest: &Record, versions: &PluginVersions) -> String {
+fn desired_state(latest: &Record, versions: &JobVersions) -> String {
     match (&versions.candidate, &versions.live) {
         _ if latest.removed => "removed".to_owned(),
         _ if !latest.spec.enabled => "disabled".to_owned(),
@@ -459,7 +459,7 @@ pub(crate) fn deployed(
     listing: &Listing,
 ) -> (Option<Table>, Value) {
     let (state, now) = (&overview.view.state, overview.now);
-    let mut all: Vec<(String, Result<Revision, Damaged>, PluginVersions)> = control::names(state)
+    let mut all: Vec<(String, Result<Revision, Damaged>, JobVersions)> = control::names(state)
         .into_iter()
         .filter_map(|name| {
             let newest = control::latest(state, &name)?;
@@ -473,7 +473,7 @@ pub(crate) fn deployed(
         .map(|(name, newest, versions)| {
             let mut value = entry(state, name, newest);
             value["plugin"] = json!(name);
-            let PluginVersions {
+            let JobVersions {
                 live, candidate, ..
             } = versions;
             value["live_revision"] = json!(live.as_ref().map(|version| version.revision));

@@ -222,8 +222,7 @@ fn live(live: &LiveUsage) {
 fn remedies(usage: &Usage, price: Option<&Price>) {
     let style = Style::stdout();
     if usage.reclaimable_bytes > 0 {
-        let hint =
-            "(with the same database and store; `aedile plan --enable NAME` previews a plugin)";
+        let hint = "(with the same database and store; `aedile plan --enable NAME` previews a job)";
         output::heading(&format!("{} {hint}", style.bold("To reclaim")));
     }
     let mut blocked: Vec<(String, &str)> = Vec::new();

@@ -32,7 +32,7 @@ const SETTINGS: &[&str] = &[
     "user_version",
 ];
 
-pub(super) const REFUSAL: &str = "a plugin cannot reach other files, load extensions or set most \
+pub(super) const REFUSAL: &str = "a job cannot reach other files, load extensions or set most \
     pragmas, and a query can only read them";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,9 +14,7 @@ use aedile_runtime::control::{
 };
 use aedile_runtime::plan::NotExercised;
 use aedile_runtime::status::is_gone;
-use aedile_runtime::{
-    Attempt, Heartbeat, PluginState, PluginStatus, Role, RunOutcome, WantedState,
-};
+use aedile_runtime::{Attempt, Heartbeat, JobReport, JobState, Role, RunOutcome, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;
@@ -101,10 +99,10 @@ pub fn plugin<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 /// A plugin's status on a node that has a version of it loaded.
-pub(crate) fn loaded(node: &NodeRecord, name: &str) -> Option<PluginStatus> {
+pub(crate) fn loaded(node: &NodeRecord, name: &str) -> Option<JobReport> {
     Heartbeat::of(node)
         .plugin(name)
-        .filter(|plugin| plugin.state != PluginState::Absent)
+        .filter(|plugin| plugin.state != JobState::Absent)
         .cloned()
 }
 
@@ -197,13 +195,13 @@ impl Subject {
 }
 
 /// The progress of revision `number` on a node that last reported at `seen`.
-fn progress(plugin: Option<&PluginStatus>, seen: i64, number: u64, goal: Goal) -> Progress {
+fn progress(plugin: Option<&JobReport>, seen: i64, number: u64, goal: Goal) -> Progress {
     let done = |text: &str| Progress::Done(text.to_owned());
     let Some((plugin, wanted)) = plugin.and_then(|plugin| Some((plugin, plugin.wanted.as_ref()?)))
     else {
         return match (goal, plugin) {
             (Goal::Removes(_), Some(plugin)) if plugin.revision.is_some() => {
-                Progress::Waiting("still has the plugin".to_owned())
+                Progress::Waiting("still has the job".to_owned())
             }
             // An earlier heartbeat may precede the deploy too.
             (Goal::Removes(at), _) if seen >= at => done("gone"),
@@ -212,7 +210,7 @@ fn progress(plugin: Option<&PluginStatus>, seen: i64, number: u64, goal: Goal) -
     };
     let latest = wanted.number;
     let pending = || Progress::Waiting(wanted.state.as_str().to_owned());
-    let is_stopped = matches!(plugin.state, PluginState::Absent | PluginState::Disabled);
+    let is_stopped = matches!(plugin.state, JobState::Absent | JobState::Disabled);
     let runs_before = |number| !is_stopped && plugin.revision < Some(number);
     if latest < number {
         return Progress::Waiting(format!("at revision {latest}"));
@@ -234,7 +232,7 @@ fn progress(plugin: Option<&PluginStatus>, seen: i64, number: u64, goal: Goal) -
         return Progress::Done(format!("already at revision {latest}"));
     }
     match &wanted.state {
-        WantedState::Running if plugin.state == PluginState::Disabled => done("disabled"),
+        WantedState::Running if plugin.state == JobState::Disabled => done("disabled"),
         WantedState::Running => done("runs it"),
         WantedState::Canary { .. } => done("runs it as a canary"),
         state if goal == Goal::Restricts && cannot_load(state) => {
@@ -353,7 +351,7 @@ fn undoes(rollback: &Record, change: &Record) -> bool {
 }
 
 /// The error of the changed version in a node's plugin status.
-fn failure(plugin: &PluginStatus, subject: Subject) -> Option<&str> {
+fn failure(plugin: &JobReport, subject: Subject) -> Option<&str> {
     let error = plugin.error.as_deref()?;
     let is_canary_error = plugin.canary_error.as_deref() == Some(error);
     let concerns_change = match (&plugin.wanted.as_ref()?.state, subject) {
@@ -405,11 +403,11 @@ fn with_refusal(progress: Progress, node: &Heartbeat) -> Progress {
 }
 
 /// Whether a node will tick the subject of a change before `deadline`, in Unix milliseconds.
-fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
+fn ticks_before(plugin: &JobReport, report: &Report, deadline: i64) -> bool {
     let wanted = plugin.wanted.as_ref().map(|wanted| &wanted.state);
     let becomes_due = plugin.schedule.starts_with("every") && report.rests_since.is_none();
     let starts_at_once = match (wanted, Subject::of(report)) {
-        (_, Subject::Live(_)) if plugin.state == PluginState::Absent => return false,
+        (_, Subject::Live(_)) if plugin.state == JobState::Absent => return false,
         (_, Subject::Live(_)) => becomes_due && !report.live_changes.is_empty(),
         (
             Some(WantedState::Canary {
@@ -423,11 +421,8 @@ fn ticks_before(plugin: &PluginStatus, report: &Report, deadline: i64) -> bool {
         _ => becomes_due,
     };
     match plugin.state {
-        PluginState::Running
-        | PluginState::Backoff
-        | PluginState::Quarantined
-        | PluginState::Absent => true,
-        PluginState::Waiting => starts_at_once || plugin.next.is_some_and(|next| next <= deadline),
+        JobState::Running | JobState::Backoff | JobState::Quarantined | JobState::Absent => true,
+        JobState::Waiting => starts_at_once || plugin.next.is_some_and(|next| next <= deadline),
         _ => false,
     }
 }
@@ -444,7 +439,7 @@ struct Poll<'a> {
 
 impl Poll<'_> {
     /// Whether a rollback can follow a run that has failed for good, before the wait ends.
-    fn awaits_rollback(&self, last: &Attempt, plugin: &PluginStatus) -> bool {
+    fn awaits_rollback(&self, last: &Attempt, plugin: &JobReport) -> bool {
         let is_recent = self.now < last.result.started.saturating_add(ROLLBACK_DELAY_MS);
         let is_due = plugin.next.is_some_and(|next| next <= self.deadline);
         (is_recent || is_due) && may_roll_back(self.state, &plugin.name)
@@ -557,13 +552,13 @@ mod tests {
 
     use super::*;
 
-    fn status(mut wanted: Value) -> PluginStatus {
+    fn status(mut wanted: Value) -> JobReport {
         wanted["digest"] = "".into();
         wanted["version"] = "".into();
-        PluginStatus {
+        JobReport {
             revision: Some(2),
             wanted: serde_json::from_value(wanted).ok(),
-            ..PluginStatus::default()
+            ..JobReport::default()
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use aedile_lease::is_native;
 use aedile_log::Log;
-use aedile_runtime::PluginState;
+use aedile_runtime::JobState;
 use aedile_runtime::control::{self, Action, OpenTerm, TermWatch};
 use aedile_state::State;
 
@@ -56,7 +56,7 @@ impl<'a> Stop<'a> {
         let is_ticking = plugin.is_some_and(|plugin| {
             // After a removal, a node may run a module of its own under that name.
             let is_own = self.is_removal && plugin.revision.is_none();
-            plugin.state == PluginState::Running && plugin.revision < Some(self.revision) && !is_own
+            plugin.state == JobState::Running && plugin.revision < Some(self.revision) && !is_own
         });
         let is_current = match plugin.map(|plugin| (&plugin.wanted, plugin.revision)) {
             Some((Some(wanted), _)) => wanted.number >= self.revision,

@@ -4,9 +4,9 @@ use aedile_log::Log;
 use aedile_log::LogError;
 use aedile_runtime::admission::{Refusal, RefusalKind};
 use aedile_runtime::archive::is_pending;
-use aedile_runtime::control::{ClusterPlugin, Heartbeats};
+use aedile_runtime::control::{ClusterReport, Heartbeats};
 use aedile_runtime::scheduler::BACKUP_GRANT;
-use aedile_runtime::{PluginState, control};
+use aedile_runtime::{JobState, control};
 use aedile_state::{Mode, State};
 
 use super::report::known_refusal;
@@ -60,7 +60,7 @@ pub fn change_notice(
     effect: Effect,
     state: &State,
     refusal: Option<&Refusal>,
-    plugins: Option<&[ClusterPlugin]>,
+    plugins: Option<&[ClusterReport]>,
 ) -> Option<String> {
     if !Mode::of(state).pairs_with_store() || is_pending(state) {
         return None;
@@ -79,12 +79,9 @@ pub fn change_notice(
 }
 
 /// Whether a plugin takes backups without a request. Its status may predate the command's revision.
-fn takes_backups(state: &State, plugin: &ClusterPlugin) -> bool {
+fn takes_backups(state: &State, plugin: &ClusterReport) -> bool {
     let status = &plugin.status;
-    let is_halted = matches!(
-        status.state,
-        PluginState::Stopped | PluginState::Quarantined
-    );
+    let is_halted = matches!(status.state, JobState::Stopped | JobState::Quarantined);
     let is_scheduled = match control::latest(state, &status.name) {
         Some(Ok(latest)) if !latest.record.removed => {
             let record = latest.record;

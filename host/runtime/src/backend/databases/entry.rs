@@ -9,7 +9,7 @@ use aedile_engine::value;
 use super::address::parse_url;
 use crate::backend::secret::{Rotating, Source};
 use crate::control::is_name;
-use crate::control::pattern::PluginPattern;
+use crate::control::pattern::JobPattern;
 use crate::model::error::RuntimeError;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -22,7 +22,7 @@ const CENTURY: Duration = Duration::from_hours(876_600);
 pub struct DatabaseEntry {
     pub(super) name: String,
     pub(super) url: Source,
-    pub(super) plugins: BTreeSet<PluginPattern>,
+    pub(super) plugins: BTreeSet<JobPattern>,
     pub(super) options: Options,
 }
 
@@ -86,7 +86,7 @@ impl DatabaseEntry {
         let timeout = || duration(text, Duration::from_millis(1), HOUR);
         match key {
             "url" => self.url = source(text)?,
-            "plugins" => self.plugins = PluginPattern::parse_list(text)?,
+            "plugins" => self.plugins = JobPattern::parse_list(text)?,
             "trusted" => {
                 options.trust = match value::boolean(text) {
                     Ok(true) => Trust::Trusted,

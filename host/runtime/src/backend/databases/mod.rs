@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 
 use self::address::Address;
 pub use self::entry::DatabaseEntry;
-use crate::control::pattern::PluginPattern;
+use crate::control::pattern::JobPattern;
 
 /// The databases that each plugin may use. The default lists none. Clones share the list and its
 /// limits on connections.
@@ -142,7 +142,7 @@ impl DatabaseAccess {
     }
 
     /// The plugins that have a database.
-    pub(crate) fn plugins(&self) -> BTreeSet<PluginPattern> {
+    pub(crate) fn plugins(&self) -> BTreeSet<JobPattern> {
         let by_name = self.by_name();
         let patterns = by_name.values().flat_map(|listed| &listed.entry.plugins);
         patterns.cloned().collect()

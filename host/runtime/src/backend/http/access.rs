@@ -13,7 +13,7 @@ use super::proxy::{HttpProxy, Server};
 use super::secret::{Secret, Secrets};
 use crate::backend::named_secrets::SecretValue;
 use crate::backend::secret::READ_TIMEOUT;
-use crate::control::pattern::PluginPattern;
+use crate::control::pattern::JobPattern;
 use crate::model::error::{RuntimeError, chain};
 
 /// The origins that each plugin may call, with their secret headers. The default lists none.
@@ -59,7 +59,7 @@ impl HttpAccess {
             .any(|other| other.plugin == rule.plugin && other.origin == rule.origin)
         {
             return Err(invalid(
-                "the origin is already listed for this plugin; put all its headers in one entry",
+                "the origin is already listed for this job; put all its headers in one entry",
             ));
         }
         rules.push(Arc::new(rule));
@@ -79,7 +79,7 @@ impl HttpAccess {
     }
 
     /// The plugins that have an origin.
-    pub(crate) fn plugins(&self) -> BTreeSet<PluginPattern> {
+    pub(crate) fn plugins(&self) -> BTreeSet<JobPattern> {
         let rules = self.policy().rules;
         rules.iter().map(|rule| rule.plugin.clone()).collect()
     }
@@ -124,7 +124,7 @@ pub(super) struct Route {
 /// The access of one plugin, or of a module's instances, to one origin.
 #[derive(Debug)]
 pub(super) struct Rule {
-    pub(super) plugin: PluginPattern,
+    pub(super) plugin: JobPattern,
     pub(super) origin: Origin,
     /// The origin as listed. Its trailing dot, if any, turns off DNS search domains.
     pub(super) listed: Url,
@@ -143,7 +143,7 @@ impl Rule {
         let (plugin, origin) = words
             .next()
             .and_then(|word| word.split_once('='))
-            .and_then(|(plugin, origin)| Some((PluginPattern::parse(plugin)?, origin)))
+            .and_then(|(plugin, origin)| Some((JobPattern::parse(plugin)?, origin)))
             .ok_or("expected PLUGIN=ORIGIN, such as http.*=https://hooks.example.com")?;
         let (origin, listed) = Origin::parse(origin).ok_or(
             "expected http://HOST[:PORT] or https://HOST[:PORT] as the origin, with no path, \

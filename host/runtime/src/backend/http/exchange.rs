@@ -84,7 +84,7 @@ impl Outbound {
             // Ranges could split an echoed secret into pieces that are not recognised.
             if !rule.secrets.is_empty() && request.headers.contains_key(header::RANGE) {
                 return Err(invalid(format!(
-                    "plugins may not set the header `range` for {origin}, which has secret headers"
+                    "jobs may not set the header `range` for {origin}, which has secret headers"
                 )));
             }
         }
@@ -106,7 +106,7 @@ impl Outbound {
                 CallError::new(
                     ErrorKind::UnlistedOrigin,
                     format!(
-                        "the origin {origin} is not listed for this plugin; to allow it, set \
+                        "the origin {origin} is not listed for this job; to allow it, set \
                      --http-allow {plugin}={origin} on every node"
                     ),
                 )

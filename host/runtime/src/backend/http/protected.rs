@@ -70,7 +70,7 @@ impl Protected {
             if url.port_or_known_default() == Some(target.port) && same_host(url) {
                 return Err(CallError::new(
                     ErrorKind::Denied,
-                    format!("{target} is an address of {listener}, which plugins may not call"),
+                    format!("{target} is an address of {listener}, which jobs may not call"),
                 ));
             }
         }

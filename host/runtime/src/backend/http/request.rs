@@ -167,7 +167,7 @@ fn parse_headers(given: &[Header]) -> Result<HeaderMap, CallError> {
         let name = HeaderName::try_from(&header.name)
             .map_err(|_| invalid(format!("header {position} has an invalid name")))?;
         if is_reserved(&name) {
-            return Err(invalid(format!("plugins may not set the header `{name}`")));
+            return Err(invalid(format!("jobs may not set the header `{name}`")));
         }
         let value = HeaderValue::from_bytes(header.value.as_bytes())
             .map_err(|_| invalid(format!("the header `{name}` contains control characters")))?;

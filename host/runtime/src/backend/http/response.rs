@@ -100,7 +100,7 @@ fn too_large(origin: &Origin, handling: &Handling) -> CallError {
     CallError::new(
         ErrorKind::ResponseTooLarge,
         format!(
-            "the response from {origin} exceeds the plugin's host-call-bytes limit of {} bytes",
+            "the response from {origin} exceeds the job's host-call-bytes limit of {} bytes",
             handling.max_bytes
         ),
     )

@@ -100,7 +100,7 @@ impl Secrets {
             .iter()
             .find(|(_, value)| value.len() < MIN_WORD_BYTES)?;
         Some(format!(
-            "the value of `{name}` has fewer than {MIN_WORD_BYTES} characters, so the plugin can see it in a response"
+            "the value of `{name}` has fewer than {MIN_WORD_BYTES} characters, so the job can see it in a response"
         ))
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::backend::secret::Source;
 use crate::control::is_name;
-use crate::control::pattern::PluginPattern;
+use crate::control::pattern::JobPattern;
 use crate::model::error::RuntimeError;
 
 /// The settings of one secret, as in the table `[secrets.NAME]` of `aedile.toml`.
@@ -15,7 +15,7 @@ use crate::model::error::RuntimeError;
 pub struct SecretEntry {
     pub(super) name: String,
     pub(super) source: Source,
-    pub(super) plugins: BTreeSet<PluginPattern>,
+    pub(super) plugins: BTreeSet<JobPattern>,
 }
 
 impl SecretEntry {
@@ -59,7 +59,7 @@ impl SecretEntry {
     /// An item is malformed.
     pub fn with_plugins(mut self, plugins: &str) -> Result<Self, RuntimeError> {
         self.plugins =
-            PluginPattern::parse_list(plugins).map_err(|reason| invalid("plugins", &reason))?;
+            JobPattern::parse_list(plugins).map_err(|reason| invalid("plugins", &reason))?;
         Ok(self)
     }
 

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 pub use self::entry::{SecretEntry, check_secret_name};
 pub use self::scripted::TestSecrets;
 use super::secret::{READ_TIMEOUT, Rotating};
-use crate::control::pattern::PluginPattern;
+use crate::control::pattern::JobPattern;
 use crate::model::lock;
 
 /// How many values of a secret stay masked. Old ones often remain valid for a while.
@@ -77,7 +77,7 @@ impl SecretAccess {
     }
 
     /// The plugins that have a secret.
-    pub(crate) fn plugins(&self) -> BTreeSet<PluginPattern> {
+    pub(crate) fn plugins(&self) -> BTreeSet<JobPattern> {
         let by_name = lock(&self.by_name);
         let patterns = by_name.values().flat_map(|listed| &listed.plugins);
         patterns.cloned().collect()
@@ -98,7 +98,7 @@ impl fmt::Debug for SecretValue {
 #[derive(Clone, Debug)]
 pub(crate) struct ListedSecret {
     pub(crate) name: String,
-    plugins: BTreeSet<PluginPattern>,
+    plugins: BTreeSet<JobPattern>,
     value: Arc<Rotating<SecretValue>>,
     /// The latest distinct values, newest first.
     recent: Arc<Mutex<VecDeque<SecretValue>>>,

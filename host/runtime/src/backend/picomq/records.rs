@@ -92,7 +92,7 @@ fn too_large(offset: u64, max_bytes: usize) -> CallError {
     CallError::new(
         ErrorKind::ResponseTooLarge,
         format!(
-            "`records.read` cannot return the records at offset {offset}: one exceeds the plugin's \
+            "`records.read` cannot return the records at offset {offset}: one exceeds the job's \
              host-call-bytes limit of {max_bytes} bytes"
         ),
     )

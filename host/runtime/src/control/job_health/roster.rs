@@ -12,14 +12,14 @@ use serde::Deserialize as _;
 use super::due::{last_recorded_run, next_cron_time};
 use super::facts::{AfterTick, Attempt, Event, Facts, RunResult, Tick};
 use super::{Job, JobHealth, assess};
-use crate::control::job_status::ClusterPlugin;
+use crate::control::job_status::ClusterReport;
 use crate::control::lost_commits::current_wait;
 use crate::control::requested::queue;
 use crate::control::unsettled::UnsettledRun;
 use crate::control::{self, Schedule, WaitKind};
 use crate::model::heartbeat::Heartbeat;
 use crate::model::report::Problem;
-use crate::model::status::{PluginState, PluginStatus};
+use crate::model::status::{JobReport, JobState};
 use crate::model::timetable::{ON_DEMAND, Recurrence};
 use crate::model::trigger::Items;
 
@@ -63,7 +63,7 @@ impl KnownFacts {
         &self,
         state: &State,
         nodes: &[NodeRecord],
-        plugins: &[ClusterPlugin],
+        plugins: &[ClusterReport],
         now: i64,
     ) -> Vec<JobHealth> {
         let last_node = nodes.iter().max_by_key(|node| node.seen);
@@ -125,7 +125,7 @@ impl KnownFacts {
         &self,
         state: &State,
         job: &Job,
-        running: Option<&ClusterPlugin>,
+        running: Option<&ClusterReport>,
         leaderless_since: Option<i64>,
     ) -> Facts {
         let name = &job.name;
@@ -167,9 +167,9 @@ fn problems(node: &NodeRecord) -> Vec<Problem> {
 /// What the heartbeats say about a job.
 #[derive(Default)]
 struct Sources<'a> {
-    running: Option<&'a ClusterPlugin>,
+    running: Option<&'a ClusterReport>,
     /// Its status there or, if no node is running, on the last one.
-    status: Option<&'a PluginStatus>,
+    status: Option<&'a JobReport>,
     load_error: Option<String>,
 }
 
@@ -181,16 +181,16 @@ impl Sources<'_> {
             .map(|latest| latest.record);
         let is_local = self
             .status
-            .is_some_and(|status| status.revision.is_none() && status.state != PluginState::Absent);
+            .is_some_and(|status| status.revision.is_none() && status.state != JobState::Absent);
         if latest.take_if(|record| record.removed).is_some() && !is_local {
             return None;
         }
         let waits_for = self.running.and_then(|plugin| plugin.waits_for.as_ref());
         let is_off = match (&latest, self.status.map(|status| status.state)) {
-            (_, Some(PluginState::Stopped)) => true,
+            (_, Some(JobState::Stopped)) => true,
             (Some(record), _) => !record.spec.enabled,
             // A plugin file that lacks a grant is disabled too, but not by an operator.
-            (None, Some(PluginState::Disabled)) => {
+            (None, Some(JobState::Disabled)) => {
                 waits_for.is_none_or(|reason| reason.kind == WaitKind::Enable)
             }
             (None, _) => false,
@@ -208,7 +208,7 @@ impl Sources<'_> {
             (None, None) => Some("a running node".to_owned()),
         };
         // A node that has stopped may not have seen the latest revision.
-        let is_current = |status: &&PluginStatus| {
+        let is_current = |status: &&JobReport| {
             self.running.is_some()
                 || status.revision.unwrap_or(0) == control::latest_number(state, &name)
         };
@@ -245,7 +245,7 @@ fn describe(schedule: &Schedule) -> String {
 
 impl Facts {
     /// Takes what a heartbeat shows, because the table is unusable.
-    fn follow_heartbeat(&mut self, leader: &ClusterPlugin) {
+    fn follow_heartbeat(&mut self, leader: &ClusterReport) {
         let status = &leader.status;
         if let Some(last) = status.last.as_ref().filter(|last| Some(last.started) > self.active_at)
             && let Some(result) = RunResult::of_outcome(last.outcome.as_str(), last.started, last.took_ms)
@@ -260,7 +260,7 @@ impl Facts {
                 revision: status.revision,
             };
             let after_tick = match status.state {
-                PluginState::Quarantined => AfterTick::Nothing,
+                JobState::Quarantined => AfterTick::Nothing,
                 _ => AfterTick::SameRun,
             };
             let tick = Tick {
@@ -276,14 +276,14 @@ impl Facts {
             );
         }
         match status.state {
-            PluginState::Absent | PluginState::Disabled => {}
-            PluginState::Running => self.due = None,
+            JobState::Absent | JobState::Disabled => {}
+            JobState::Running => self.due = None,
             _ => self.due = status.next,
         }
     }
 
     /// A leader appends its advice, such as the command for a rollback, to the error in its status.
-    fn add_advice(&mut self, status: &PluginStatus) {
+    fn add_advice(&mut self, status: &JobReport) {
         if let (Some(failure), Some(error)) = (&mut self.failure, &status.error)
             && error.starts_with(&failure.reason)
         {

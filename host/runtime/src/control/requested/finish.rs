@@ -9,7 +9,7 @@ use async_trait::async_trait;
 
 use super::lookup::Tables;
 use super::queue::{self, BY_ID, OUTCOME, Pending};
-use super::{RequestedRun, RunState, plugin_of};
+use super::{RequestedRun, RunState, job_of};
 use crate::control::ControlError;
 use crate::control::confirmed_write::is_confirmed;
 use crate::control::read::was_granted_writes;
@@ -147,7 +147,7 @@ pub(crate) fn ended_ids(state: &State, plugin: &str) -> Vec<String> {
             .kv_scan(&own, None)
             .map(|(key, _)| &key[prefix.len()..]);
         ids.extend(
-            all.filter(|id| plugin_of(id) == Some(plugin))
+            all.filter(|id| job_of(id) == Some(plugin))
                 .map(str::to_owned),
         );
     }

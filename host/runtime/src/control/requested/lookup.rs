@@ -8,7 +8,7 @@ use aedile_state::State;
 
 use super::history::Outcomes;
 use super::queue::{self, OUTCOME, Pending};
-use super::{RequestedRun, RunState, finish, plugin_of};
+use super::{RequestedRun, RunState, finish, job_of};
 use crate::control::job_status::Heartbeats;
 use crate::control::waiting;
 use crate::model::status::{LeaseStatus, lease_statuses};
@@ -50,7 +50,7 @@ impl Tables<'_> {
             let leases = self.leases_for(std::slice::from_ref(&request)).await?;
             return Ok(Some(describe(&request, state, &leases)));
         }
-        let Some(plugin) = plugin_of(id) else {
+        let Some(plugin) = job_of(id) else {
             return Ok(None);
         };
         let archived = self.archived(plugin, &[id]).await?;

@@ -135,10 +135,10 @@ impl RequestedRun {
 }
 
 /// The plugin that an id belongs to; `None` if the text is not an id.
-pub fn plugin_of(id: &str) -> Option<&str> {
+pub fn job_of(id: &str) -> Option<&str> {
     let (plugin, digits) = id.rsplit_once('-')?;
     let is_hex = digits
         .bytes()
         .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
-    (super::is_plugin_name(plugin) && digits.len() == 16 && is_hex).then_some(plugin)
+    (super::is_job_name(plugin) && digits.len() == 16 && is_hex).then_some(plugin)
 }

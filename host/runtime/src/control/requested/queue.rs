@@ -236,11 +236,11 @@ pub(crate) fn plugins(state: &State) -> BTreeSet<&str> {
         .into_iter()
         .chain([PREFIX, RETRIES])
         .flat_map(|prefix| state.kv_scan(prefix, None));
-    entries.filter_map(|(key, _)| plugin_of_key(key)).collect()
+    entries.filter_map(|(key, _)| job_of_key(key)).collect()
 }
 
 /// The plugin of a request, given any of that request's keys.
-pub(crate) fn plugin_of_key(key: &str) -> Option<&str> {
+pub(crate) fn job_of_key(key: &str) -> Option<&str> {
     subject(key).and_then(|(plugin, topic)| (topic == Topic::Requests).then_some(plugin))
 }
 
@@ -272,13 +272,13 @@ pub(crate) fn keys<'a>(state: &'a State, plugin: &str) -> impl Iterator<Item = S
 
 /// The key of the request with this id, while that is in its queue.
 fn key_of(state: &State, wanted: &str) -> Option<String> {
-    let plugin = super::plugin_of(wanted)?;
+    let plugin = super::job_of(wanted)?;
     keys(state, plugin).find(|key| id(plugin, key) == wanted)
 }
 
 /// The pending request with this id.
 pub(crate) fn find(state: &State, id: &str) -> Option<Pending> {
-    Pending::read(state, super::plugin_of(id)?, &key_of(state, id)?)
+    Pending::read(state, super::job_of(id)?, &key_of(state, id)?)
 }
 
 /// The number of a plugin's requests that have yet to run.
@@ -443,7 +443,7 @@ impl Pending {
             })
             .find(|later| later.record.action == Action::Remove)?;
         Some(format!(
-            "{} removed the plugin in revision {}",
+            "{} removed the job in revision {}",
             removal.record.who, removal.number
         ))
     }

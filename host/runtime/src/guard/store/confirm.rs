@@ -142,7 +142,7 @@ pub async fn confirm_store(
     let contents = facts.and_then(|facts| facts.contents).unwrap_or_default();
     if let Some(gap) = contents.gap() {
         tracing::warn!(
-            "the store may be an earlier copy: {gap}, so plugins' files may be missing too. If the \
+            "the store may be an earlier copy: {gap}, so jobs' files may be missing too. If the \
              original still exists, copy it again before any node starts, and confirm again"
         );
     }

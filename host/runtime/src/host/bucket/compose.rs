@@ -47,7 +47,7 @@ impl<B: Backend> Bucket<B> {
                 Err(FileError::NotSent) if !in_time() => fail(
                     ErrorKind::Timeout,
                     format!(
-                        "`bucket.compose` cannot write {total} bytes within the plugin's wall limit"
+                        "`bucket.compose` cannot write {total} bytes within the job's wall limit"
                     ),
                 ),
                 other => Ok(other?),

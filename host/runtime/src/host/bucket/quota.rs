@@ -28,7 +28,7 @@ impl<B: Backend> Bucket<B> {
                     return fail(
                         ErrorKind::LimitExceeded,
                         format!(
-                            "`{call}` would bring the plugin's files to {total} bytes, above their \
+                            "`{call}` would bring the job's files to {total} bytes, above their \
                              quota of {quota}; delete some, or raise --file-bytes"
                         ),
                     );

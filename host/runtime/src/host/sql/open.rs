@@ -85,7 +85,7 @@ impl OpenDatabase {
                 let listed = services.databases.names_for(plugin).join(", ");
                 let listed = if listed.is_empty() { "none" } else { &listed };
                 return Err(format!(
-                    "the database `{shown}` is not listed for this plugin (listed: {listed}); to \
+                    "the database `{shown}` is not listed for this job (listed: {listed}); to \
                      allow it, add \"{plugin}\" to `plugins` in [databases.{shown}] on every node"
                 ));
             }

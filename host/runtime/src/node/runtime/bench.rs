@@ -18,7 +18,7 @@ use crate::model::options::RuntimeOptions;
 use crate::model::spec::JobSpec;
 use crate::node::context::NodeContext;
 use crate::node::pass::AcquiredTerm;
-use crate::source::PluginSet;
+use crate::source::JobSet;
 
 /// A term, held until [`Ticks::end`].
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Ticks {
             options,
             parts,
             crate::backend::services::Services::default(),
-            PluginSet::default(),
+            JobSet::default(),
             RetryPolicy::Once,
         );
         let stop = CancellationToken::new();

@@ -34,7 +34,7 @@ use crate::node::observer::Observer;
 use crate::node::pass::PassReport;
 use crate::node::status::StatusBuilder;
 use crate::node::supervisor::Supervisor;
-use crate::source::{DeploySource, PluginSet, Sources, load_timeout};
+use crate::source::{DeploySource, JobSet, Sources, load_timeout};
 
 /// The adapters that the runtime uses. It takes ownership and closes them when it stops.
 #[derive(Debug)]
@@ -210,7 +210,7 @@ async fn open(
     options: &RuntimeOptions,
     parts: &Parts,
     lifetime: Lifetime,
-) -> Result<(Sources, PluginSet), RuntimeError> {
+) -> Result<(Sources, JobSet), RuntimeError> {
     options.validate()?;
     parts.log.snapshots().set_role(SnapshotRole::Standby);
     let state = parts.log.view().state.clone();
@@ -242,7 +242,7 @@ fn build_context(
     options: RuntimeOptions,
     parts: Parts,
     services: Services,
-    set: PluginSet,
+    set: JobSet,
     tries: RetryPolicy,
 ) -> (Arc<NodeContext>, Keeper) {
     let deps = Dependencies {

@@ -7,7 +7,7 @@ use aedile_state::Command;
 
 use crate::backend::{Effects, fingerprint};
 use crate::control::key_subject::PLUGINS;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 /// Maximum number of differences listed in a summary.
 const MAX_LISTED: usize = 3;
@@ -90,7 +90,7 @@ impl Actions {
 
 /// Whether a dry run would do any of what gives a plugin effects. Reads and a plugin's own
 /// bookkeeping would match in an idle run too, and so prove nothing.
-pub(super) fn shows_effects(noted: &Effects, plugin: &LoadedPlugin) -> bool {
+pub(super) fn shows_effects(noted: &Effects, plugin: &LoadedJob) -> bool {
     let own_keys = format!("{PLUGINS}{}/", plugin.name());
     let mut grants = plugin.manifest().grants.iter();
     let can_do_more = !plugin.settings.kv_prefixes.is_empty()

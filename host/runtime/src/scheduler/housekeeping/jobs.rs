@@ -11,9 +11,9 @@ use crate::control::job_health::facts::Event;
 use crate::guard::Guards;
 use crate::scheduler::step_down::step_down;
 use crate::scheduler::{TermContext, cron};
-use crate::source::PluginSet;
+use crate::source::JobSet;
 
-pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<PluginSet>>) {
+pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<JobSet>>) {
     let lease = term.lease.as_deref();
     let mut before = cron::local_plugins(&set.borrow());
     while !term.soft.is_cancelled() {
@@ -39,7 +39,7 @@ pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<PluginSet>
 }
 
 /// Keeps a plugin without revisions from being late for the time when it was disabled or removed.
-fn note_inactive(term: &TermContext, before: &cron::LocalPlugins, now: &PluginSet) {
+fn note_inactive(term: &TermContext, before: &cron::LocalPlugins, now: &JobSet) {
     for loaded in cron::local(now).filter(|loaded| !loaded.settings.enabled) {
         if !cron::has_problem(now, loaded.name(), &loaded.origin) {
             term.job_health

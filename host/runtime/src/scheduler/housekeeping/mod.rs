@@ -13,12 +13,12 @@ pub(super) use self::storage::log_reclaimed;
 use super::TermContext;
 use super::request_sweep::sweep_requests;
 use crate::backend::BackendError;
-use crate::source::PluginSet;
+use crate::source::JobSet;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the term is asked to end.
-pub(super) async fn run(term: Arc<TermContext>, set: watch::Receiver<Arc<PluginSet>>) {
+pub(super) async fn run(term: Arc<TermContext>, set: watch::Receiver<Arc<JobSet>>) {
     let jobs = term.watchdog.register("job housekeeping");
     let storage = term.watchdog.register("storage housekeeping");
     let owner = term.leader().queue_owner();

@@ -12,14 +12,14 @@ use crate::backend::{Backend as _, Live};
 use crate::guard::{Guards, update_parked};
 use crate::model::reclaimed::ReclaimedTotals;
 use crate::scheduler::TermContext;
-use crate::source::PluginSet;
+use crate::source::JobSet;
 
 /// Minimum time between log lines about reclaimed storage.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the verification of a standalone cluster's store may delay the first round.
 const FIRST_VERIFICATION: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<PluginSet>>) {
+pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<JobSet>>) {
     let (guards, lease) = (&term.guards, term.lease.as_deref());
     let mut next_report = term.clock.boot();
     // After a failure, the first write of a file tries again.
@@ -67,7 +67,7 @@ pub(crate) fn log_reclaimed(guards: &Guards<Live>) -> bool {
 }
 
 /// How many of the leases in use sort before this one. The shared lease is the first.
-fn leases_before(lease: Option<&str>, set: &PluginSet) -> u16 {
+fn leases_before(lease: Option<&str>, set: &JobSet) -> u16 {
     let enabled = set
         .plugins
         .values()

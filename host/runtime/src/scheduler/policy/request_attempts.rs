@@ -7,7 +7,7 @@ use aedile_clock::UnixMillis;
 use super::attempts::{self, MAX_REQUESTED_DELAY};
 use crate::model::elapsed;
 use crate::model::timetable::Timetable;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 const DEFAULT_ATTEMPTS: u32 = 7;
 /// By default, the delay before the second attempt, which then doubles.
@@ -16,24 +16,24 @@ const FIRST_DELAY: Duration = Duration::from_secs(1);
 const MAX_DELAY: Duration = Duration::from_secs(300);
 
 /// The job's `attempts`, if they bind its requests. An idempotent job's are for its schedule.
-fn own_limit(loaded: &LoadedPlugin) -> Option<u32> {
+fn own_limit(loaded: &LoadedJob) -> Option<u32> {
     let binds = !loaded.is_idempotent() || matches!(loaded.timetable, Timetable::OnDemand);
     loaded.settings.run_limits.attempts.filter(|_| binds)
 }
 
 /// The attempts in a row without a successful tick after which a request fails.
-pub(crate) fn limit(loaded: &LoadedPlugin) -> u32 {
+pub(crate) fn limit(loaded: &LoadedJob) -> u32 {
     own_limit(loaded).unwrap_or(DEFAULT_ATTEMPTS)
 }
 
 /// The longest delay before an attempt.
-pub(crate) fn max_delay(loaded: &LoadedPlugin) -> Duration {
+pub(crate) fn max_delay(loaded: &LoadedJob) -> Duration {
     own_limit(loaded).map_or(MAX_DELAY, |_| MAX_REQUESTED_DELAY)
 }
 
 /// The delay at `now` after `used` attempts, the last of which has asked for at least `requested`.
 pub(crate) fn delay(
-    loaded: &LoadedPlugin,
+    loaded: &LoadedJob,
     used: u32,
     requested: Duration,
     now: UnixMillis,

@@ -14,11 +14,11 @@ use crate::scheduler::last_run;
 use crate::scheduler::open_run::{OpenRun, later};
 use crate::scheduler::policy::attempts::Ending;
 use crate::scheduler::probation::{self, ProbationVerdict};
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 impl RecordedSchedule {
     /// The end of the interval since the last run, or now if there is none.
-    pub(super) async fn read_interval(&mut self, loaded: &LoadedPlugin) -> Option<BootInstant> {
+    pub(super) async fn read_interval(&mut self, loaded: &LoadedJob) -> Option<BootInstant> {
         if last_run::read(&self.guards.backend.latest().state, loaded).is_some() {
             self.complete_probation(loaded).await;
         }
@@ -35,7 +35,7 @@ impl RecordedSchedule {
 
     /// Opens the run after `last` if it may have happened before the metadata lost records. It is given
     /// up unless its id prevents a repeat.
-    fn open_lost_run(&mut self, loaded: &LoadedPlugin, last: Option<UnixMillis>, now: UnixMillis) {
+    fn open_lost_run(&mut self, loaded: &LoadedJob, last: Option<UnixMillis>, now: UnixMillis) {
         let state = &self.guards.backend.latest().state;
         self.catch_up = CatchUp::of(loaded, state, now);
         let due = match last.zip(loaded.timetable.interval()) {
@@ -56,7 +56,7 @@ impl RecordedSchedule {
 
     /// The identity of the next run on an interval. A run that is replayed after a restore gets its
     /// old id, so that its key prevents a repeat.
-    pub(super) fn next_identity(&self, loaded: &LoadedPlugin) -> RunIdentity {
+    pub(super) fn next_identity(&self, loaded: &LoadedJob) -> RunIdentity {
         let backend = &self.guards.backend;
         let Some(anchor) = self.replay_anchor(loaded) else {
             return RunIdentity::random(&backend.clock);
@@ -68,7 +68,7 @@ impl RecordedSchedule {
 
     /// The time of the last run, or else of the deploy. `None` if a repeat is harmless, or if a run
     /// can end without a record, because the next one would then share its id.
-    fn replay_anchor(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+    fn replay_anchor(&self, loaded: &LoadedJob) -> Option<UnixMillis> {
         let is_recorded = last_run::is_always_recorded(loaded.timetable.interval()?)
             || loaded.settings.run_limits.can_end_run();
         if loaded.is_idempotent() || !is_recorded {
@@ -81,7 +81,7 @@ impl RecordedSchedule {
     }
 
     /// The start of the last run that counts. For an idempotent plugin, only this version's does.
-    fn interval_start(&self, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+    fn interval_start(&self, loaded: &LoadedJob) -> Option<UnixMillis> {
         let state = &self.guards.backend.latest().state;
         if loaded.is_idempotent() {
             return last_run::read(state, loaded);
@@ -92,7 +92,7 @@ impl RecordedSchedule {
 
     /// The leader that recorded a run of this version may have stopped before it marked it as
     /// healthy. But that run may have failed, at one of its limits or in all of its items.
-    async fn complete_probation(&self, loaded: &LoadedPlugin) {
+    async fn complete_probation(&self, loaded: &LoadedJob) {
         let has_succeeded = (loaded.revision).is_none_or(|number| {
             is_healthy(&self.guards.backend.latest().state, loaded.name(), number)
         });
@@ -106,7 +106,7 @@ impl RecordedSchedule {
     /// When the interval ends by the database clock as it is now, if all its runs are recorded.
     pub(in crate::scheduler) async fn recorded_interval_end(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
     ) -> Option<BootInstant> {
         let is_recorded =
             last_run::is_always_recorded(loaded.timetable.interval()?) && self.is_saved();
@@ -117,7 +117,7 @@ impl RecordedSchedule {
 
     pub(super) fn interval_end(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         last: UnixMillis,
         now: UnixMillis,
     ) -> Option<BootInstant> {
@@ -129,7 +129,7 @@ impl RecordedSchedule {
 }
 
 /// `None` for a plugin from a file.
-fn deploy_time(state: &State, loaded: &LoadedPlugin) -> Option<UnixMillis> {
+fn deploy_time(state: &State, loaded: &LoadedJob) -> Option<UnixMillis> {
     let deployed = revision(state, loaded.name(), loaded.revision?)?.ok()?;
     Some(UnixMillis(deployed.record.at_ms))
 }

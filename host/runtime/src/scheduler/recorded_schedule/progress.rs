@@ -21,7 +21,7 @@ use crate::scheduler::policy::{Due, ScheduleChange, Ticked, Trigger};
 use crate::scheduler::requests::REPORT_TIMEOUT;
 use crate::scheduler::status::{TickStatus, Work};
 use crate::scheduler::{TickResult, cron, last_run};
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 impl RecordedSchedule {
     /// The run that is due or has begun.
@@ -40,7 +40,7 @@ impl RecordedSchedule {
     }
 
     /// The first and the last cron time, if the run stands for several and has not begun.
-    pub(crate) fn covered_times(&self, loaded: &LoadedPlugin) -> Option<(UnixMillis, UnixMillis)> {
+    pub(crate) fn covered_times(&self, loaded: &LoadedJob) -> Option<(UnixMillis, UnixMillis)> {
         let Timetable::Cron(cron) = &loaded.timetable else {
             return None;
         };
@@ -63,7 +63,7 @@ impl RecordedSchedule {
     }
 
     /// Why and when the run is given up, unless a tick comes first.
-    pub(crate) fn ending(&self, loaded: &LoadedPlugin) -> Option<(Ending, BootInstant)> {
+    pub(crate) fn ending(&self, loaded: &LoadedJob) -> Option<(Ending, BootInstant)> {
         let (run, now) = (self.run.as_ref()?, self.boot());
         if let Some(verdict) = self.verdict {
             return Some((verdict, now));
@@ -76,7 +76,7 @@ impl RecordedSchedule {
 
     /// Prepares a scheduled tick. Returns false if it must wait, because its attempt could not be
     /// recorded.
-    pub(crate) async fn begin_attempt(&mut self, loaded: &LoadedPlugin) -> bool {
+    pub(crate) async fn begin_attempt(&mut self, loaded: &LoadedJob) -> bool {
         let guards = self.guards.clone();
         let (state, clock) = (&guards.backend.latest().state, &guards.backend.clock);
         if self.run.is_none() {
@@ -119,7 +119,7 @@ impl RecordedSchedule {
     /// A tick as the policy sees it. A request is no scheduled run if that needs another id.
     pub(crate) fn for_policy(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         trigger: Trigger,
         began: BootInstant,
         ticked: &TickResult,
@@ -141,7 +141,7 @@ impl RecordedSchedule {
     /// Applies a live tick, and records what the next leader needs to know.
     pub(crate) async fn ticked(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
         change: ScheduleChange,
     ) {
@@ -209,7 +209,7 @@ impl RecordedSchedule {
     }
 
     /// Whether no run is recorded since the metadata lost records. A rename waits for one.
-    fn is_first_after_loss(&self, loaded: &LoadedPlugin) -> bool {
+    fn is_first_after_loss(&self, loaded: &LoadedJob) -> bool {
         let state = &self.guards.backend.latest().state;
         let time = last_run::read_any(state, loaded.name()).map_or_default(|(time, _)| time);
         self.catch_up.may_have_committed(time)
@@ -217,7 +217,7 @@ impl RecordedSchedule {
 
     /// Whether a tick has completed a run from which an interval counts. A retry moves no schedule, and
     /// must not hide the doubt about another run.
-    fn counts_as_run(&self, loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+    fn counts_as_run(&self, loaded: &LoadedJob, ticked: &TickResult) -> bool {
         let is_only_doubt = || {
             let state = &self.guards.backend.latest().state;
             UnsettledRun::at_risk_of_repeat(state, loaded.name()).is_none_or(|failed| {
@@ -232,7 +232,7 @@ impl RecordedSchedule {
 
     /// Notes the last tick of a run that has ended. An interval that is set later counts from it,
     /// unless the plugin is idempotent.
-    fn note_latest(&mut self, loaded: &LoadedPlugin, tick: LastTick) {
+    fn note_latest(&mut self, loaded: &LoadedJob, tick: LastTick) {
         if !loaded.is_idempotent() && loaded.timetable.interval().is_none() {
             self.unsaved.extend([tick.record(loaded.name())]);
         }
@@ -240,7 +240,7 @@ impl RecordedSchedule {
     }
 
     /// Notes that a tick has asked for the id, and has made or attempted the writes of its [`Offer`].
-    fn note_reading(&mut self, run: &mut OpenRun, loaded: &LoadedPlugin, id_use: IdUse) {
+    fn note_reading(&mut self, run: &mut OpenRun, loaded: &LoadedJob, id_use: IdUse) {
         run.is_read = id_use == IdUse::Read;
         self.stored = Some(run.clone());
         if run.is_read {
@@ -251,13 +251,13 @@ impl RecordedSchedule {
     }
 
     /// Records a run for which a canary tick has stood in.
-    pub(crate) async fn skip_run(&mut self, loaded: &LoadedPlugin) {
+    pub(crate) async fn skip_run(&mut self, loaded: &LoadedJob) {
         self.end_run(loaded, None);
         self.save(loaded).await;
     }
 
     /// Records that the run has failed or was missed. Returns when the next one is due.
-    pub(crate) async fn give_up(&mut self, loaded: &LoadedPlugin, ending: Ending) -> Due {
+    pub(crate) async fn give_up(&mut self, loaded: &LoadedJob, ending: Ending) -> Due {
         let last = self.run.as_ref().and_then(|run| {
             // An interval must count from something, or the same run would be due again.
             let now = || last_tick(loaded, self.time_at(self.boot()));
@@ -278,7 +278,7 @@ impl RecordedSchedule {
     }
 
     /// Records the run as unsettled together with its end, if an operator must see to it.
-    fn note_failure(&mut self, loaded: &LoadedPlugin) {
+    fn note_failure(&mut self, loaded: &LoadedJob) {
         if let Some(run) = &self.run {
             let state = &self.guards.backend.latest().state;
             let now = self.time_at(self.boot());
@@ -289,7 +289,7 @@ impl RecordedSchedule {
 
     /// Moves the schedule past the run. Its `last` tick starts an interval, and covers the cron times
     /// before it unless the plugin can tell those apart by their ids.
-    fn end_run(&mut self, loaded: &LoadedPlugin, last: Option<LastTick>) {
+    fn end_run(&mut self, loaded: &LoadedJob, last: Option<LastTick>) {
         let (name, run) = (loaded.name(), self.run.take());
         (self.slot, self.retry_at, self.verdict) = (None, None, None);
         self.is_mid_attempt = false;
@@ -311,7 +311,7 @@ impl RecordedSchedule {
     }
 
     /// Tells the next leader that an attempt, whose end this term could not record, was no crash.
-    async fn report_interruption(&self, loaded: &LoadedPlugin, attempt: u64) {
+    async fn report_interruption(&self, loaded: &LoadedJob, attempt: u64) {
         let (plugin, backend) = (loaded.name(), &self.guards.backend);
         let write = backend
             .log
@@ -337,7 +337,7 @@ fn includes(run: &OpenRun, ticked: &TickResult) -> bool {
     (ticked.context.run.as_ref()).is_some_and(|own| own.id == run.identity.id)
 }
 
-fn last_tick(loaded: &LoadedPlugin, started: UnixMillis) -> LastTick {
+fn last_tick(loaded: &LoadedJob, started: UnixMillis) -> LastTick {
     LastTick {
         started: started.0,
         version: last_run::version(loaded),

@@ -18,18 +18,18 @@ use crate::scheduler::TickResult;
 use crate::scheduler::catch_up::CatchUp;
 use crate::scheduler::recorded_schedule::database_time;
 use crate::scheduler::status::Settlement;
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 
 const PASS_HAS_GONE: &str = "the single pass that had started the run stopped before its end";
 
 /// Whether the plugin's run gets a record. An empty database takes none, and has no deployed job.
-pub(super) fn is_recorded(loaded: &LoadedPlugin, view: &View) -> bool {
+pub(super) fn is_recorded(loaded: &LoadedJob, view: &View) -> bool {
     !loaded.is_idempotent() && view.index > 0
 }
 
 /// Whether a run whose pass has stopped may have taken effect. The log decides where it can, because
 /// this node may have an older version than that pass had.
-fn is_left_in_doubt(run: &PassRun, loaded: &LoadedPlugin, state: &State, now: UnixMillis) -> bool {
+fn is_left_in_doubt(run: &PassRun, loaded: &LoadedJob, state: &State, now: UnixMillis) -> bool {
     let plugin = loaded.name();
     if Repetition::of_live(state, plugin).map_or(loaded.is_idempotent(), Repetition::is_promised) {
         return false;
@@ -43,7 +43,7 @@ impl Runner {
     /// Applies a tick to this pass's run. Returns the report if that has left it in doubt.
     pub(in crate::scheduler) async fn settle_pass_run(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
     ) -> Option<String> {
         let view = self.leader.tasks.guards.backend.latest();
@@ -64,7 +64,7 @@ impl Runner {
     /// Ends this pass's run, which stays paused. Returns the report if that leaves it in doubt.
     pub(in crate::scheduler) async fn leave_pass_run(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
     ) -> Option<String> {
         let is_in_doubt = self.pass.as_ref()?.may_have_committed;
@@ -73,7 +73,7 @@ impl Runner {
 
     async fn end_pass_run(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         last: &TickResult,
         is_in_doubt: bool,
     ) -> Option<String> {
@@ -91,7 +91,7 @@ impl Runner {
     /// Ends the run that an earlier pass has left, if there is one. Returns the report if it is in doubt.
     pub(in crate::scheduler) async fn end_earlier_pass_run(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
     ) -> Option<String> {
         let backend = &self.leader.tasks.guards.backend;
         let state = &backend.latest().state;
@@ -103,12 +103,7 @@ impl Runner {
     }
 
     /// Records the run as failed, and returns the report. Failing that, the next leader does.
-    async fn fail_pass_run(
-        &self,
-        loaded: &LoadedPlugin,
-        run: PassRun,
-        cause: &str,
-    ) -> Option<String> {
+    async fn fail_pass_run(&self, loaded: &LoadedJob, run: PassRun, cause: &str) -> Option<String> {
         let (plugin, guards) = (loaded.name(), &self.leader.tasks.guards);
         let now = database_time(guards).await.map_or(run.began, |now| now.0);
         let commands = run.end(&guards.backend.latest().state, plugin, now);

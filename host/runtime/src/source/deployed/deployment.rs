@@ -17,7 +17,7 @@ use crate::model::origin::Origin;
 use crate::model::report::Problem;
 use crate::model::spec::JobSpec;
 use crate::model::status::{RolledBack, Wanted, WantedState};
-use crate::source::load::{Canary, LoadedPlugin, timetable};
+use crate::source::load::{Canary, LoadedJob, timetable};
 use crate::source::shared::{Claim, SharedModules};
 
 /// How many revisions to search for one that can run.
@@ -30,9 +30,9 @@ const RETRY_UNDER_WAY: BootInstant = BootInstant::from_boot(std::time::Duration:
 #[derive(Clone, Debug)]
 struct Chosen {
     /// The live version; `None` if there is only a canary.
-    base: Option<Arc<LoadedPlugin>>,
+    base: Option<Arc<LoadedJob>>,
     canary: Option<u64>,
-    loaded: Arc<LoadedPlugin>,
+    loaded: Arc<LoadedJob>,
 }
 
 /// One deployed plugin.
@@ -100,7 +100,7 @@ impl Deployment {
     pub(super) fn settle(
         &mut self,
         name: &str,
-        builtin: Option<&Arc<LoadedPlugin>>,
+        builtin: Option<&Arc<LoadedJob>>,
         modules: &SharedModules,
         now: BootInstant,
     ) -> Vec<(Job, Option<Claim>)> {
@@ -116,7 +116,7 @@ impl Deployment {
         if let Some((index, grants)) = choice.revoked.clone() {
             self.entries[index].load_state = LoadState::Revoked(grants);
         }
-        let may_continue = |base: &Arc<LoadedPlugin>| {
+        let may_continue = |base: &Arc<LoadedJob>| {
             let number = base.revision.unwrap_or(0);
             self.versions
                 .revoked(number, &base.manifest().grants)
@@ -187,7 +187,7 @@ impl Deployment {
         }
     }
 
-    fn ready(&self, index: usize) -> Option<Arc<LoadedPlugin>> {
+    fn ready(&self, index: usize) -> Option<Arc<LoadedJob>> {
         match &self.entries.get(index)?.load_state {
             LoadState::Ready(loaded) => Some(loaded.clone()),
             _ => None,
@@ -201,7 +201,7 @@ impl Deployment {
         (!record.removed).then_some(record.spec.enabled)
     }
 
-    fn run(&mut self, choice: &Choice, base: Option<Arc<LoadedPlugin>>) {
+    fn run(&mut self, choice: &Choice, base: Option<Arc<LoadedJob>>) {
         let canary = choice.canary.then(|| self.ready(0)).flatten();
         let enabled = match (self.enabled(), choice.base, base.as_ref()) {
             // A fallback follows the latest revision, even if it was written while disabled.
@@ -249,7 +249,7 @@ impl Deployment {
         let loaded = if canary.is_none() && settings == stem.settings {
             stem
         } else {
-            let mut loaded = LoadedPlugin::clone(&stem);
+            let mut loaded = LoadedJob::clone(&stem);
             loaded.settings = settings;
             loaded.timetable = live_timetable.unwrap_or(loaded.timetable);
             loaded.canary_only = base.is_none();
@@ -325,7 +325,7 @@ impl Deployment {
         }
     }
 
-    pub(super) fn chosen(&self) -> Option<&Arc<LoadedPlugin>> {
+    pub(super) fn chosen(&self) -> Option<&Arc<LoadedJob>> {
         self.chosen.as_ref().map(|chosen| &chosen.loaded)
     }
 
@@ -416,7 +416,7 @@ impl Deployment {
         let text = match self.state_of(name, entry) {
             WantedState::Refused { reason } | WantedState::Retrying { reason, .. } => reason,
             WantedState::NeedsApproval { missing, command } => format!(
-                "the plugin is missing grants ({}); grant them with `{command}`",
+                "the job is missing grants ({}); grant them with `{command}`",
                 missing.join(", ")
             ),
             _ => return None,

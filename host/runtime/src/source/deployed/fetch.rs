@@ -17,7 +17,7 @@ use crate::model::options::Builtin;
 use crate::model::origin::Origin;
 use crate::model::spec::JobSpec;
 use crate::source::failure::{LoadFailure, Persistence};
-use crate::source::load::{LoadedPlugin, ready};
+use crate::source::load::{LoadedJob, ready};
 use crate::source::shared::{Claim, SharedModules};
 
 /// Loads revisions.
@@ -28,7 +28,7 @@ pub(crate) struct RevisionLoader {
     /// The signing keys that this node trusts.
     pub(crate) trust: Trust,
     /// The built-in plugins with this node's local settings.
-    pub(crate) builtins: BTreeMap<String, Arc<LoadedPlugin>>,
+    pub(crate) builtins: BTreeMap<String, Arc<LoadedJob>>,
     /// Built-in modules that only a revision can start.
     standby: Vec<Builtin>,
     pub(super) modules: SharedModules,
@@ -93,7 +93,7 @@ impl RevisionLoader {
         job: &Job,
         claim: Option<Claim>,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
-    ) -> Result<Arc<LoadedPlugin>, FetchError> {
+    ) -> Result<Arc<LoadedJob>, FetchError> {
         let loaded = self.prepare(job, claim, compiling).await?;
         if !is_standalone_default(job.number, &job.record) {
             tracing::info!(
@@ -111,7 +111,7 @@ impl RevisionLoader {
     /// leaves them to this node's configuration.
     pub(crate) async fn try_load(
         &self,
-        running: &LoadedPlugin,
+        running: &LoadedJob,
         record: &Record,
         local: bool,
     ) -> Viability {
@@ -141,7 +141,7 @@ impl RevisionLoader {
         job: &Job,
         claim: Option<Claim>,
         compiling: &mpsc::UnboundedSender<(String, u64)>,
-    ) -> Result<LoadedPlugin, FetchError> {
+    ) -> Result<LoadedJob, FetchError> {
         let Job {
             name,
             number,
@@ -175,7 +175,7 @@ impl RevisionLoader {
             Some(module) => module.in_turn(validation).await?,
             None => validation.await?,
         };
-        Ok(LoadedPlugin {
+        Ok(LoadedJob {
             name: name.clone(),
             is_builtin: record.module == ModuleRef::Embedded,
             _shared: shared,
@@ -200,7 +200,7 @@ impl RevisionLoader {
 }
 
 /// The module of a built-in plugin that the node's configuration has loaded.
-async fn preloaded(builtin: &LoadedPlugin, job: &Job) -> Result<Plugin, FetchError> {
+async fn preloaded(builtin: &LoadedJob, job: &Job) -> Result<Plugin, FetchError> {
     if !job.local {
         approve(&builtin.manifest().grants, &job.record)?;
     }
@@ -241,7 +241,7 @@ impl RevisionLoader {
         engine: Arc<Engine>,
         store: Store,
         trust: Trust,
-        builtins: &[Arc<LoadedPlugin>],
+        builtins: &[Arc<LoadedJob>],
         standby: &[Builtin],
     ) -> Self {
         Self {

@@ -25,7 +25,7 @@ use self::fetch::{FetchError, Job};
 use self::select::{Failed, LoadState};
 use super::Problem;
 use super::failure::backoff;
-use super::load::LoadedPlugin;
+use super::load::LoadedJob;
 use crate::control;
 use crate::control::key_subject::{Topic, subject};
 use crate::model::entropy::Entropy;
@@ -43,7 +43,7 @@ pub(crate) struct Deployed {
 /// The result of a load task.
 struct Fetched {
     job: Job,
-    outcome: Result<Arc<LoadedPlugin>, FetchError>,
+    outcome: Result<Arc<LoadedJob>, FetchError>,
 }
 
 /// The deployed plugins of this node.
@@ -290,7 +290,7 @@ impl Deployments {
     }
 
     /// The version selected for each name, if any.
-    pub(crate) fn chosen(&self) -> impl Iterator<Item = (&str, Option<&Arc<LoadedPlugin>>)> {
+    pub(crate) fn chosen(&self) -> impl Iterator<Item = (&str, Option<&Arc<LoadedJob>>)> {
         self.plugins
             .iter()
             .map(|(name, deployment)| (name.as_str(), deployment.chosen()))

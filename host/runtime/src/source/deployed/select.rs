@@ -8,7 +8,7 @@ use aedile_engine::Grant;
 use crate::control::stand_in::Behaviour;
 use crate::control::versions::{Listed, Versions};
 use crate::control::{ModuleRef, Record};
-use crate::source::load::LoadedPlugin;
+use crate::source::load::LoadedJob;
 
 /// The load state of a revision on this node.
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ pub(super) enum LoadState {
     Unknown,
     Fetching,
     Compiling,
-    Ready(Arc<LoadedPlugin>),
+    Ready(Arc<LoadedJob>),
     /// The module requires these additional grants.
     NeedsApproval(Vec<Grant>),
     /// It would run, had these grants not been revoked since.
@@ -50,7 +50,7 @@ pub(super) struct RevisionEntry {
 }
 
 impl RevisionEntry {
-    fn behaviour<'a>(&'a self, builtin: Option<&'a LoadedPlugin>) -> Option<Behaviour<'a>> {
+    fn behaviour<'a>(&'a self, builtin: Option<&'a LoadedJob>) -> Option<Behaviour<'a>> {
         match builtin {
             Some(builtin) if self.local => Some(builtin.behaviour()),
             _ => Some(Behaviour::of(&self.record.as_ref().ok()?.spec)),
@@ -126,7 +126,7 @@ pub(super) fn choose(
     entries: &[RevisionEntry],
     versions: &Versions,
     now: BootInstant,
-    builtin: Option<&LoadedPlugin>,
+    builtin: Option<&LoadedJob>,
 ) -> Choice {
     let mut choice = Choice {
         base: Base::Nothing,
@@ -193,7 +193,7 @@ impl Choice {
         &self,
         version: Behaviour<'_>,
         entries: &[RevisionEntry],
-        builtin: Option<&LoadedPlugin>,
+        builtin: Option<&LoadedJob>,
     ) -> bool {
         let in_force = self
             .in_force
@@ -204,9 +204,9 @@ impl Choice {
     /// Whether `running` may keep running until a load finishes.
     pub(super) fn keeps(
         &self,
-        running: &LoadedPlugin,
+        running: &LoadedJob,
         entries: &[RevisionEntry],
-        builtin: Option<&LoadedPlugin>,
+        builtin: Option<&LoadedJob>,
     ) -> bool {
         let is_swap = |index: usize| entries[index].is_loading();
         self.in_force.is_some_and(is_swap) || self.admits(running.behaviour(), entries, builtin)

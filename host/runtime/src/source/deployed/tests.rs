@@ -7,7 +7,7 @@ use aedile_engine::Grant;
 
 use super::select::{Base, Choice, Failed, LoadState, RevisionEntry, choose, versions};
 use crate::control::{Action, ModuleRef, Record, StoredModule};
-use crate::source::LoadedPlugin;
+use crate::source::LoadedJob;
 use crate::tests::cluster::kv_ttl;
 
 const NOW: BootInstant = BootInstant::from_boot(std::time::Duration::from_secs(100));
@@ -17,7 +17,7 @@ fn later(seconds: u64) -> BootInstant {
 }
 
 struct Rules {
-    loaded: Arc<LoadedPlugin>,
+    loaded: Arc<LoadedJob>,
     /// The newest first.
     entries: Vec<RevisionEntry>,
 }

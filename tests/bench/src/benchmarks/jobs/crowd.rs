@@ -1,6 +1,6 @@
 //! What waiting jobs add to the cost of a key write and of a handover.
 
-use aedile_runtime::{PluginState, Role};
+use aedile_runtime::{JobState, Role};
 use serde_json::json;
 
 use super::cost::{Cost, rows};
@@ -94,7 +94,7 @@ async fn hand_over(cluster: &mut Installation) -> anyhow::Result<Cost> {
     let cost = cluster.meter().until_quiet(1, work).await?;
 
     let status = successor.status().await?;
-    let waiting = loaded_jobs(&status).filter(|job| job.state == PluginState::Waiting);
+    let waiting = loaded_jobs(&status).filter(|job| job.state == JobState::Waiting);
     let (waiting, runs) = (waiting.count(), cluster.rows(before, JOB_RUNS).await?);
     anyhow::ensure!(
         status.role == Role::Holder && waiting == cluster.jobs && runs == 1,

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use aedile_runtime::control::revision_key;
-use aedile_runtime::{PluginStatus, Role, Status};
+use aedile_runtime::{JobReport, Role, Status};
 use aedile_state::Command::PutKvIfAbsent;
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::operator::Operator;
@@ -50,7 +50,7 @@ impl Member {
 }
 
 /// The jobs that a node has loaded.
-pub(super) fn loaded_jobs(status: &Status) -> impl Iterator<Item = &PluginStatus> {
+pub(super) fn loaded_jobs(status: &Status) -> impl Iterator<Item = &JobReport> {
     let plugins = status.plugins.iter();
     plugins.filter(|plugin| plugin.name.contains('.') && plugin.revision.is_some())
 }

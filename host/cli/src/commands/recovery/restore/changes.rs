@@ -61,11 +61,7 @@ pub(super) fn print(changes: &Changes, limit: Option<usize>) {
         ),
         (
             "keys",
-            items(
-                keys.chain(others).collect(),
-                "plugins' keys are changed: ",
-                "",
-            ),
+            items(keys.chain(others).collect(), "jobs' keys are changed: ", ""),
         ),
         (
             "producers",
@@ -79,7 +75,7 @@ pub(super) fn print(changes: &Changes, limit: Option<usize>) {
             "reverted",
             items(
                 changes.reverted_plugins.clone(),
-                "the fork's changes to these plugins: ",
+                "the fork's changes to these jobs: ",
                 "; repeat them before you start Aedile",
             ),
         ),

@@ -343,7 +343,7 @@ impl Census {
         (missing > 0).then(|| {
             format!(
                 "the listing lacks at least {missing} of the catalog's {} live objects; the \
-                 `scrub` plugin identifies lost objects",
+                 `scrub` job identifies lost objects",
                 self.live_expected
             )
         })

@@ -39,7 +39,7 @@ impl Trash {
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         let expired = (self.expired > 0).then(|| {
             format!(
-                "leaked parts make up {} of the orphaned objects; the default plugin `parts` \
+                "leaked parts make up {} of the orphaned objects; the default job `parts` \
                  deletes those without `orphans`",
                 self.expired
             )

@@ -125,9 +125,7 @@ impl<B: Backend> PluginHost<B> {
         let reason = if is_internal(name) {
             format!("{name} is reserved for PicoMQ's internal streams")
         } else if !self.append_prefixes.iter().any(covers) {
-            format!(
-                "the plugin may not write to {name}; that needs the grant `records.append:{name}`"
-            )
+            format!("the job may not write to {name}; that needs the grant `records.append:{name}`")
         } else {
             return Ok(());
         };

@@ -54,7 +54,7 @@ pub async fn describe_uncatalogued(
             leaked(&format!("the trash keeps it until {}", trash::time(until)))
         }
         Class::Orphan if origin.is_some() => {
-            leaked("the plugin `parts` deletes it if none of its records can be read")
+            leaked("the job `parts` deletes it if none of its records can be read")
         }
         Class::Part(composite) => {
             format!("it is a part of the live composite {composite}, and cannot be deleted")
@@ -107,7 +107,7 @@ fn waits_for(state: &State, id: ObjectId, now: i64, grace: Duration) -> String {
     let age = ages::age_of(state, id, now, grace).map(|age| age.counted);
     let left = grace.saturating_sub(Duration::from_secs(age.unwrap_or_default().as_secs()));
     let grace = format_duration(grace);
-    let plugin = "the plugin `orphans`";
+    let plugin = "the job `orphans`";
     if left.is_zero() {
         format!("{plugin} can delete it in its next sweep")
     } else if age.is_none() {

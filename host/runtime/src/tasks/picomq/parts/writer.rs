@@ -22,7 +22,7 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a rebuilt record is reported.
 const REBUILD_NOTICE: Duration = Duration::from_secs(24 * 3600);
 const REBUILT: &str = "the record of composites was rebuilt after damage within the last day; only \
-                       the plugin `orphans` can reclaim the parts that were waiting then";
+                       the job `orphans` can reclaim the parts that were waiting then";
 /// The proposer of the manifest's keys.
 const PROPOSER: &str = "aedile";
 

@@ -39,7 +39,7 @@ use crate::model::timetable::Timetable;
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::Wait;
 use crate::model::watchdog::{STALL_LIMIT, Watched};
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// A waiting task wakes this often, which shows the watchdog that it is only idle.
 const IDLE_WAKEUP: Duration = Duration::from_secs(45);
@@ -48,12 +48,12 @@ const IDLE_WAKEUP: Duration = Duration::from_secs(45);
 const HALTED: &str =
     "this version was stopped, disabled, removed or withdrawn, or its deadline has passed";
 
-struct PluginTask {
+struct JobTask {
     term: Arc<TermContext>,
     name: String,
     /// Cancelled when the task is to end.
     stop: CancellationToken,
-    set: watch::Receiver<Arc<PluginSet>>,
+    set: watch::Receiver<Arc<JobSet>>,
     stops: watch::Receiver<Arc<StopList>>,
     views: watch::Receiver<Arc<View>>,
     alarm: Alarm,
@@ -71,10 +71,10 @@ struct PluginTask {
 }
 
 /// Ticks one plugin until it must stop. A new version is swapped in between ticks.
-pub(super) async fn run_plugin(
+pub(super) async fn run_job(
     term: Arc<TermContext>,
     name: String,
-    set: watch::Receiver<Arc<PluginSet>>,
+    set: watch::Receiver<Arc<JobSet>>,
     stop: CancellationToken,
 ) {
     let owner = term.leader().queue_owner();
@@ -83,11 +83,9 @@ pub(super) async fn run_plugin(
         return;
     }
     let backend = term.backend();
-    let watched = term
-        .watchdog
-        .register(format!("the task of plugin `{name}`"));
+    let watched = term.watchdog.register(format!("the task of job `{name}`"));
     let runner = Runner::new(&term.leader(), &name);
-    let mut task = PluginTask {
+    let mut task = JobTask {
         alarm: term.wakeups.register(&name),
         stops: term.stops.clone(),
         views: backend.log.views(),
@@ -115,7 +113,7 @@ pub(super) async fn run_plugin(
     }
 }
 
-impl PluginTask {
+impl JobTask {
     async fn run(&mut self, watched: &Watched<'_>) {
         let mut previous = None;
         // A `_` in the loop's pattern would keep the set, and every module in it, while the version runs.
@@ -137,7 +135,7 @@ impl PluginTask {
     }
 
     /// The version to run, and its set. `None` once this term may no longer run the plugin.
-    fn current(&mut self) -> Option<(Arc<LoadedPlugin>, Arc<PluginSet>)> {
+    fn current(&mut self) -> Option<(Arc<LoadedJob>, Arc<JobSet>)> {
         let set = self.set.borrow_and_update().clone();
         let loaded = set.plugins.get(&self.name)?.clone();
         let may_run = loaded.is_led_by(self.term.lease.as_deref()) && self.may_tick();
@@ -153,7 +151,7 @@ impl PluginTask {
     }
 
     /// Runs a version until another replaces it. Returns `None` if the task must end.
-    async fn run_version(&mut self, policy: &mut Policy, loaded: &Arc<LoadedPlugin>) -> Option<()> {
+    async fn run_version(&mut self, policy: &mut Policy, loaded: &Arc<LoadedJob>) -> Option<()> {
         let mut decisions = DecisionWatch::new(loaded, &self.term.backend().latest());
         loop {
             let (current, set) = self.current()?;
@@ -227,11 +225,7 @@ impl PluginTask {
     }
 
     /// Prepares the first tick of a version. An unchanged live version goes on where it was.
-    fn begin(
-        &mut self,
-        loaded: &LoadedPlugin,
-        previous: Option<(Arc<LoadedPlugin>, Policy)>,
-    ) -> Policy {
+    fn begin(&mut self, loaded: &LoadedJob, previous: Option<(Arc<LoadedJob>, Policy)>) -> Policy {
         let term = &self.term;
         // The health record must describe this version before its first tick.
         let newest = self.set.borrow().plugins.get(&self.name).cloned();
@@ -274,7 +268,7 @@ impl PluginTask {
 
     /// Destructive work is refused until the dialect is confirmed. An idempotent plugin on an interval
     /// then catches up at once, unless its attempts are limited.
-    fn follow_dialect(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+    fn follow_dialect(&mut self, policy: &mut Policy, loaded: &LoadedJob) {
         let is_confirmed = self.views.borrow_and_update().state.is_dialect_confirmed();
         let awaited = std::mem::replace(&mut self.awaits_dialect, !is_confirmed);
         if awaited
@@ -291,7 +285,7 @@ impl PluginTask {
     }
 
     /// Judges the due run again once a restore is put to use, because the former database may have had it.
-    fn follow_restore(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+    fn follow_restore(&mut self, policy: &mut Policy, loaded: &LoadedJob) {
         let matters = !loaded.is_idempotent() || loaded.settings.run_limits.attempts.is_some();
         let is_pending = matters && lineage::is_pending(&self.term.backend().latest().state);
         let was_pending = std::mem::replace(&mut self.is_pending, is_pending);
@@ -304,7 +298,7 @@ impl PluginTask {
     }
 
     /// Finds the next run again once a jump of the database clock has begun, ended or been accepted.
-    async fn follow_clock(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+    async fn follow_clock(&mut self, policy: &mut Policy, loaded: &LoadedJob) {
         let backend = self.term.backend();
         let standing = backend.clock_guard.standing(&backend.latest().state);
         if std::mem::replace(&mut self.clock_standing, standing) == standing {
@@ -320,7 +314,7 @@ impl PluginTask {
         }
     }
 
-    async fn inputs(&mut self, loaded: &LoadedPlugin, set: &PluginSet) -> Inputs {
+    async fn inputs(&mut self, loaded: &LoadedJob, set: &JobSet) -> Inputs {
         let is_listed = self.stops.borrow_and_update().stops(&self.name);
         let view = self.term.backend().latest();
         // A follower may have been far behind the log, so what it had loaded can be long outdated.
@@ -351,7 +345,7 @@ impl PluginTask {
     /// Waits until `until`, or until an input may have changed. Returns `None` if the task must end.
     async fn wait(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         until: Option<BootInstant>,
         decisions: Option<&DecisionWatch>,
     ) -> Option<()> {
@@ -381,7 +375,7 @@ impl PluginTask {
     async fn live_tick(
         &mut self,
         policy: &mut Policy,
-        loaded: &Arc<LoadedPlugin>,
+        loaded: &Arc<LoadedJob>,
         trigger: Trigger,
     ) -> Option<()> {
         let term = self.term.clone();
@@ -416,7 +410,7 @@ impl PluginTask {
         self.schedule.ticked(loaded, &ticked, change).await;
         if trigger == Trigger::Schedule && policy.stalls() == MAX_PAUSE_DOUBLINGS {
             let plugin = &self.name;
-            tracing::warn!(plugin, "plugin keeps reporting more work but does none");
+            tracing::warn!(plugin, "job keeps reporting more work but does none");
         }
         self.runner.settle(loaded, &ticked).await;
         if ticked.end.lost && !was_halted {
@@ -431,7 +425,7 @@ impl PluginTask {
     /// then interrupted through `halt`.
     async fn stoppable_tick(
         &mut self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         trigger: Trigger,
         halt: &CancellationToken,
     ) -> TickResult {
@@ -468,12 +462,7 @@ impl PluginTask {
         ticking.await
     }
 
-    async fn canary_tick(
-        &mut self,
-        policy: &mut Policy,
-        loaded: &LoadedPlugin,
-        occasion: Occasion,
-    ) {
+    async fn canary_tick(&mut self, policy: &mut Policy, loaded: &LoadedJob, occasion: Occasion) {
         let (history, mirror) = (
             self.runner.history(),
             self.runner.mirror(self.schedule.identity()),
@@ -484,7 +473,7 @@ impl PluginTask {
     }
 
     /// Lets a canary tick take the place of a scheduled run.
-    async fn canary_run(&mut self, policy: &mut Policy, loaded: &LoadedPlugin) {
+    async fn canary_run(&mut self, policy: &mut Policy, loaded: &LoadedJob) {
         self.canary_tick(policy, loaded, Occasion::Alone).await;
         let guards = &self.term.guards;
         let now = self.term.clock.boot();
@@ -501,7 +490,7 @@ impl PluginTask {
     }
 }
 
-fn has_same_live_version(one: &LoadedPlugin, other: &LoadedPlugin) -> bool {
+fn has_same_live_version(one: &LoadedJob, other: &LoadedJob) -> bool {
     !one.canary_only
         && !other.canary_only
         && one.plugin.digest() == other.plugin.digest()
@@ -509,8 +498,8 @@ fn has_same_live_version(one: &LoadedPlugin, other: &LoadedPlugin) -> bool {
 }
 
 /// How long a tick of the live version or its canary can take, with its waits.
-fn longest_tick(loaded: &LoadedPlugin) -> Duration {
-    let longest = |loaded: &LoadedPlugin| {
+fn longest_tick(loaded: &LoadedJob) -> Duration {
+    let longest = |loaded: &LoadedJob| {
         let limits = loaded.settings.limits.applied();
         2 * limits.wall + limits.grace
     };

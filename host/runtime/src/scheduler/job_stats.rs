@@ -21,11 +21,11 @@ use crate::model::heartbeat::Permissions;
 use crate::model::runs::{is_interim, is_same_entry};
 use crate::model::schedule::{CircuitBreaker, FailurePolicy};
 use crate::model::spec::JobSpec;
-use crate::model::status::{LastTick, PluginState, PluginStatus, WantedState};
+use crate::model::status::{JobReport, JobState, LastTick, WantedState};
 use crate::model::trigger::RunTrigger;
 use crate::model::wait::Wait;
 use crate::model::{lock, millis};
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 
 /// Runs kept in memory.
 const MAX_RUNS: usize = 200;
@@ -43,7 +43,7 @@ struct Entry {
     /// When the next scheduled tick is expected, by the boot clock and in Unix milliseconds.
     next: Option<(BootInstant, i64)>,
     /// The version whose tick is in progress.
-    running: Option<Arc<LoadedPlugin>>,
+    running: Option<Arc<LoadedJob>>,
     /// What its due run waits for.
     wait: Option<Wait>,
     last: Option<LastTick>,
@@ -60,7 +60,7 @@ struct Entry {
 
 /// The backoff, probation and counters of all plugins on this node.
 #[derive(Debug)]
-pub(crate) struct PluginStats {
+pub(crate) struct JobStats {
     clock: SharedClock,
     policy: FailurePolicy,
     entries: Mutex<BTreeMap<String, Entry>>,
@@ -70,7 +70,7 @@ pub(crate) struct PluginStats {
     pub(crate) activities: Activities,
 }
 
-impl PluginStats {
+impl JobStats {
     pub(crate) fn new(clock: SharedClock, policy: FailurePolicy) -> Self {
         Self {
             activities: Activities::new(clock.clone()),
@@ -114,7 +114,7 @@ impl PluginStats {
 
     /// Registers the current plugins. A new module or setting may be the fix, so it
     /// resets the failure count and ends the backoff.
-    pub(crate) fn install(&self, set: &PluginSet) {
+    pub(crate) fn install(&self, set: &JobSet) {
         let mut entries = self.entries();
         entries.retain(|name, entry| set.plugins.contains_key(name) || entry.running.is_some());
         for (name, loaded) in &set.plugins {
@@ -125,7 +125,7 @@ impl PluginStats {
     }
 
     /// [`Self::install`] for one plugin.
-    pub(super) fn install_one(&self, loaded: &LoadedPlugin) {
+    pub(super) fn install_one(&self, loaded: &LoadedJob) {
         self.entries()
             .entry(loaded.name().to_owned())
             .or_default()
@@ -134,7 +134,7 @@ impl PluginStats {
     }
 
     /// Registers the revision that is about to tick. It starts afresh, unless it `continues` the last.
-    pub(super) fn adopt(&self, loaded: &LoadedPlugin, continues: impl FnOnce(Option<u64>) -> bool) {
+    pub(super) fn adopt(&self, loaded: &LoadedJob, continues: impl FnOnce(Option<u64>) -> bool) {
         if let Some(entry) = self.entries().get_mut(loaded.name())
             && entry.describes(loaded)
         {
@@ -195,7 +195,7 @@ impl PluginStats {
         }
     }
 
-    pub(crate) fn began(&self, loaded: &Arc<LoadedPlugin>) {
+    pub(crate) fn began(&self, loaded: &Arc<LoadedJob>) {
         if let Some(entry) = self.entries().get_mut(loaded.name()) {
             entry.running = Some(loaded.clone());
         }
@@ -211,7 +211,7 @@ impl PluginStats {
     }
 
     /// Records a finished tick. Only the failure of a scheduled one causes a backoff.
-    pub(crate) fn ended(&self, loaded: &LoadedPlugin, ticked: &TickResult, entropy: &Entropy) {
+    pub(crate) fn ended(&self, loaded: &LoadedJob, ticked: &TickResult, entropy: &Entropy) {
         metrics::tick(loaded, ticked);
         let mut entries = self.entries();
         let entry = entries.entry(loaded.name().to_owned()).or_default();
@@ -269,7 +269,7 @@ impl PluginStats {
     /// Applies a tick to the probation of the revision that ran it.
     pub(crate) fn judge(
         &self,
-        loaded: &LoadedPlugin,
+        loaded: &LoadedJob,
         ticked: &TickResult,
         after: u32,
     ) -> ProbationVerdict {
@@ -315,7 +315,7 @@ impl PluginStats {
     }
 
     /// Clears the scheduling state of the plugins under `lease` when its term ends.
-    pub(crate) fn term_ended(&self, set: &PluginSet, lease: Option<&str>) {
+    pub(crate) fn term_ended(&self, set: &JobSet, lease: Option<&str>) {
         let others = |name: &str| {
             let loaded = set.plugins.get(name);
             loaded.is_some_and(|loaded| loaded.settings.lease.as_deref() != lease)
@@ -334,10 +334,10 @@ impl PluginStats {
     /// A change of lease thus lets that tick finish.
     pub(crate) fn lease_users<'a>(
         &self,
-        set: &'a PluginSet,
-    ) -> impl Iterator<Item = Arc<LoadedPlugin>> + use<'a> {
+        set: &'a JobSet,
+    ) -> impl Iterator<Item = Arc<LoadedJob>> + use<'a> {
         let entries = self.entries();
-        let is_enabled = |loaded: &Arc<LoadedPlugin>| loaded.settings.enabled;
+        let is_enabled = |loaded: &Arc<LoadedJob>| loaded.settings.enabled;
         let ticking: Vec<_> = (entries.values().filter_map(|entry| entry.running.as_ref()))
             .filter(|running| set.plugins.get(running.name()).is_some_and(is_enabled))
             .cloned()
@@ -350,7 +350,7 @@ impl PluginStats {
     }
 
     /// Whether `lease` has enabled plugins and all of them are quarantined.
-    pub(crate) fn all_quarantined(&self, set: &PluginSet, lease: Option<&str>) -> bool {
+    pub(crate) fn all_quarantined(&self, set: &JobSet, lease: Option<&str>) -> bool {
         let entries = self.entries();
         let mut enabled = set
             .plugins
@@ -365,12 +365,12 @@ impl PluginStats {
     /// holds.
     pub(crate) fn status(
         &self,
-        set: &PluginSet,
+        set: &JobSet,
         led: &BTreeSet<Option<String>>,
         stops: &StopList,
-    ) -> Vec<PluginStatus> {
+    ) -> Vec<JobReport> {
         let entries = self.entries();
-        let mut plugins: BTreeMap<&String, &Arc<LoadedPlugin>> = set.plugins.iter().collect();
+        let mut plugins: BTreeMap<&String, &Arc<LoadedJob>> = set.plugins.iter().collect();
         // A running tick keeps the version that it started with, even if that has left the set.
         let running = entries
             .iter()
@@ -380,12 +380,12 @@ impl PluginStats {
             .deployed
             .keys()
             .filter(|name| !plugins.contains_key(name))
-            .map(|name| PluginStatus {
+            .map(|name| JobReport {
                 name: name.clone(),
-                state: PluginState::Absent,
-                ..PluginStatus::default()
+                state: JobState::Absent,
+                ..JobReport::default()
             });
-        let mut all: Vec<PluginStatus> = plugins
+        let mut all: Vec<JobReport> = plugins
             .iter()
             .map(|(&name, &loaded)| {
                 let leads = led.contains(&loaded.settings.lease);
@@ -409,7 +409,7 @@ impl PluginStats {
                 plugin.error = entry.canary.obstacle().or(plugin.error.take());
             }
             let next = set.plugins.get(&plugin.name);
-            let is_replaced = |running: &&Arc<LoadedPlugin>| {
+            let is_replaced = |running: &&Arc<LoadedJob>| {
                 next.is_none_or(|next| {
                     next.revision != running.revision || next.settings != running.settings
                 })
@@ -425,25 +425,25 @@ impl PluginStats {
 }
 
 /// Whether a tick counts towards the plugin's circuit breaker. The rejection of an input is no fault.
-fn shows_health(loaded: &LoadedPlugin, ticked: &TickResult) -> bool {
+fn shows_health(loaded: &LoadedJob, ticked: &TickResult) -> bool {
     health_report::counts(loaded, ticked.context.had_input)
         && !ticked.is_inconclusive()
         && !ticked.rejects_input()
 }
 
 impl Entry {
-    fn install(&mut self, loaded: &LoadedPlugin) {
+    fn install(&mut self, loaded: &LoadedJob) {
         if !self.describes(loaded) {
             self.replace(loaded);
         }
         self.canary.track(loaded.canary.as_deref());
     }
 
-    fn describes(&self, loaded: &LoadedPlugin) -> bool {
+    fn describes(&self, loaded: &LoadedJob) -> bool {
         self.digest == loaded.plugin.digest() && self.settings == loaded.settings
     }
 
-    fn replace(&mut self, loaded: &LoadedPlugin) {
+    fn replace(&mut self, loaded: &LoadedJob) {
         let digest = loaded.plugin.digest();
         if self.digest != digest {
             self.loads += 1;
@@ -461,7 +461,7 @@ impl Entry {
     }
 
     /// Adds a finished tick to the statistics.
-    fn count(&mut self, loaded: &LoadedPlugin, ticked: &TickResult) {
+    fn count(&mut self, loaded: &LoadedJob, ticked: &TickResult) {
         self.running = None;
         self.ticks += 1;
         self.failed += u64::from(ticked.end.failure.is_some());
@@ -482,21 +482,21 @@ impl Entry {
     }
 
     /// The job's report, without its rollout. `leads` says whether this node holds its lease.
-    fn report(&self, loaded: &LoadedPlugin, leads: bool, stops: &StopList) -> PluginStatus {
-        let unloaded = PluginStatus {
+    fn report(&self, loaded: &LoadedJob, leads: bool, stops: &StopList) -> JobReport {
+        let unloaded = JobReport {
             name: loaded.name().to_owned(),
-            state: PluginState::Absent,
+            state: JobState::Absent,
             schedule: loaded.timetable.text(),
             limits: (&loaded.settings.limits.applied()).into(),
             wait: self.wait.clone(),
             canary_error: self.canary.obstacle(),
             permissions: local_permissions(loaded),
-            ..PluginStatus::default()
+            ..JobReport::default()
         };
         if loaded.canary_only {
             return unloaded;
         }
-        PluginStatus {
+        JobReport {
             version: loaded.manifest().version.to_string(),
             digest: loaded.plugin.digest().to_owned(),
             origin: loaded.origin.clone(),
@@ -516,27 +516,27 @@ impl Entry {
         }
     }
 
-    fn state(&self, loaded: &LoadedPlugin, leads: bool, stops: &StopList) -> PluginState {
+    fn state(&self, loaded: &LoadedJob, leads: bool, stops: &StopList) -> JobState {
         if !loaded.settings.enabled {
-            PluginState::Disabled
+            JobState::Disabled
         } else if stops.stops(loaded.name()) && self.running.is_none() {
-            PluginState::Stopped
+            JobState::Stopped
         } else if self.running.is_some() {
-            PluginState::Running
+            JobState::Running
         } else if self.breaker.quarantined {
-            PluginState::Quarantined
+            JobState::Quarantined
         } else if self.breaker.is_backing_off() {
-            PluginState::Backoff
+            JobState::Backoff
         } else if leads {
-            PluginState::Waiting
+            JobState::Waiting
         } else {
-            PluginState::Ready
+            JobState::Ready
         }
     }
 }
 
 /// The permissions of a job that has no revision, which only its node knows.
-fn local_permissions(loaded: &LoadedPlugin) -> Option<Permissions> {
+fn local_permissions(loaded: &LoadedJob) -> Option<Permissions> {
     if loaded.revision.is_some() {
         return None;
     }
@@ -548,14 +548,14 @@ fn local_permissions(loaded: &LoadedPlugin) -> Option<Permissions> {
 }
 
 /// Logs health transitions only. Repeated failures and occasional retries are not logged.
-fn log_transition(loaded: &LoadedPlugin, before: &CircuitBreaker, after: &CircuitBreaker) {
+fn log_transition(loaded: &LoadedJob, before: &CircuitBreaker, after: &CircuitBreaker) {
     let plugin = loaded.name();
     let version = &loaded.plugin.manifest().version;
     let reason = after.error.as_deref().unwrap_or_default();
     if after.quarantined && !before.quarantined {
-        tracing::warn!(plugin, version, reason, "plugin quarantined");
+        tracing::warn!(plugin, version, reason, "job quarantined");
     } else if after.faults > 0 && before.faults == 0 {
-        tracing::warn!(plugin, version, reason, "plugin is failing");
+        tracing::warn!(plugin, version, reason, "job is failing");
     } else if after.faults == 0
         && after.failures == RETRIES_BEFORE_WARNING
         && before.failures < after.failures
@@ -564,9 +564,9 @@ fn log_transition(loaded: &LoadedPlugin, before: &CircuitBreaker, after: &Circui
             plugin,
             version,
             reason,
-            "plugin keeps retrying without progress"
+            "job keeps retrying without progress"
         );
     } else if after.faults == 0 && before.faults > 0 {
-        tracing::info!(plugin, version, "plugin recovered");
+        tracing::info!(plugin, version, "job recovered");
     }
 }

@@ -6,26 +6,26 @@ use std::time::Duration;
 use aedile_clock::SystemClock;
 
 use super::probation::ProbationVerdict;
-use super::{PluginStats, TickResult};
+use super::{JobStats, TickResult};
 use crate::control::stop_file::StopList;
 use crate::model::entropy::Entropy;
 use crate::model::schedule::{Failure, FailurePolicy};
-use crate::model::status::PluginState;
+use crate::model::status::JobState;
 use crate::model::trigger::RunTrigger;
-use crate::source::{LoadedPlugin, PluginSet};
+use crate::source::{JobSet, LoadedJob};
 use crate::tests::cluster::kv_ttl;
 
-fn set(loaded: &Arc<LoadedPlugin>) -> PluginSet {
-    PluginSet {
+fn set(loaded: &Arc<LoadedJob>) -> JobSet {
+    JobSet {
         plugins: [(loaded.name().to_owned(), loaded.clone())].into(),
-        ..PluginSet::default()
+        ..JobSet::default()
     }
 }
 
 /// Two revisions with different configurations, and a registry in which the second was
 /// installed during a tick of the first.
-async fn overtaken() -> (PluginStats, [Arc<LoadedPlugin>; 2]) {
-    let mut loaded = LoadedPlugin::clone(&*kv_ttl().await);
+async fn overtaken() -> (JobStats, [Arc<LoadedJob>; 2]) {
+    let mut loaded = LoadedJob::clone(&*kv_ttl().await);
     loaded.revision = Some(1);
     let one = Arc::new(loaded.clone());
     loaded.revision = Some(2);
@@ -40,7 +40,7 @@ async fn overtaken() -> (PluginStats, [Arc<LoadedPlugin>; 2]) {
         quarantine: Duration::from_secs(60),
         reject_wait: Duration::from_secs(60),
     };
-    let stats = PluginStats::new(Arc::new(SystemClock), policy);
+    let stats = JobStats::new(Arc::new(SystemClock), policy);
     stats.install(&set(&one));
     stats.began(&one);
     stats.install(&set(&two));
@@ -79,7 +79,7 @@ async fn a_superseded_failure_does_not_count_against_the_next_revision() {
     );
     assert_eq!(stats.backoff(two.name()), None);
     let status = stats.status(&set(&two), &[None].into(), &StopList::default());
-    assert_eq!(status[0].state, PluginState::Waiting, "{status:?}");
+    assert_eq!(status[0].state, JobState::Waiting, "{status:?}");
     assert_eq!(status[0].failures, 0);
     // The second revision's own failures do count.
     stats.ended(&two, &bad, &entropy());
@@ -93,9 +93,9 @@ async fn a_superseded_failure_does_not_count_against_the_next_revision() {
 #[tokio::test]
 async fn a_tick_keeps_its_lease_through_a_move_but_not_a_disable() {
     let (stats, [one, two]) = overtaken().await;
-    let mut moved = LoadedPlugin::clone(&two);
+    let mut moved = LoadedJob::clone(&two);
     moved.settings.lease = Some("sweeps".to_owned());
-    let needs_old_lease = |next: &LoadedPlugin| {
+    let needs_old_lease = |next: &LoadedJob| {
         let plugins = set(&Arc::new(next.clone()));
         let mut users = stats.lease_users(&plugins);
         users.any(|loaded| loaded.is_led_by(None))
