@@ -41,6 +41,7 @@ pub(crate) use keys::KeyRule;
 pub(crate) use permit::{Action, Permit};
 pub(crate) use picomq::delete::deferred::{DeferReason, DeferredDeletes, RetryPolicy};
 pub(crate) use picomq::delete::{CallLimit, Deletion, NOT_SENT, Refusal};
+pub(crate) use picomq::gc::Gc;
 pub(crate) use picomq::link_loader::LinkPin;
 pub(crate) use picomq::parking::update_parked;
 pub(crate) use picomq::protection::{Basis, Protection, Protections, Streams};

@@ -13,20 +13,20 @@ use crate::guard::{Action, Item, item};
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn expire(&self) -> Call<Answer> {
-        let guards = self.guards.clone();
+        let gc = self.tasks.gc.clone();
         let plugin = self.plugin.clone();
         let item = self
-            .tracked(async move { guards.expire(&plugin).await })
+            .tracked(async move { gc.expire(&plugin).await })
             .await?;
         Ok(item.map(|item| self.answer("ExpirePreparedObjects", item)))
     }
 
     pub(super) async fn clean(&self, ids: Vec<u64>) -> Call<Vec<Answer>> {
         let ids: Vec<ObjectId> = ids.into_iter().map(ObjectId).collect();
-        let guards = self.guards.clone();
+        let gc = self.tasks.gc.clone();
         let plugin = self.plugin.clone();
         let items = self
-            .tracked(async move { guards.clean(&plugin, &ids).await })
+            .tracked(async move { gc.clean(&plugin, &ids).await })
             .await?;
         Ok(items.map(|items| self.answers("CleanDestroyedObjects", items)))
     }

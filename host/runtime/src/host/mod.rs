@@ -298,8 +298,8 @@ impl<B: Backend + std::fmt::Debug> Host for PluginHost<B> {
     }
 
     fn destroyed(&mut self, after: Option<u64>, limit: usize) -> Vec<Mark> {
-        let left_out = self.guards.hidden_marks(&self.view.state);
-        let until = self.guards.window.cutoff();
+        let left_out = self.tasks.gc.hidden_marks(&self.view.state);
+        let until = self.tasks.gc.window.cutoff();
         view::destroyed(&self.view.state, (after, until), limit, left_out)
     }
 

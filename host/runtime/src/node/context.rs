@@ -20,7 +20,7 @@ use crate::control::picomq::hold::{self, LostHolds};
 use crate::control::picomq::parked::ParkedIndex;
 use crate::control::rollback::is_withdrawn;
 use crate::control::stop_file::{self, StopList};
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
+use crate::guard::{DeferredDeletes, Gc, Guards, RetryPolicy, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::heartbeat::ArchiveHealth;
 use crate::model::options::RuntimeOptions;
@@ -151,7 +151,7 @@ impl NodeContext {
         }
         let view = self.deps.log.view();
         self.leases
-            .find_in_terms(|term| term.guards.store_problem(&view.state))
+            .find_in_terms(|term| term.gc.store_problem(&view.state))
             .or_else(|| self.store_health.problem())
     }
 
@@ -180,19 +180,16 @@ impl NodeContext {
         };
         let trust = StoreTrust::new(self.deps.options.confirm_empty_store)
             .following(self.admission.knowledge.subscribe());
-        let guards = Guards::new(
-            backend,
-            self.deferred.clone(),
-            trust,
-            self.deps.entropy.clone(),
-        );
-        let guards = guards
+        let options = &self.deps.options;
+        let guards = Guards::new(backend, trust, self.deps.entropy.clone())
             .with_services(self.deps.services.clone())
-            .with_options(self.deps.options.gc, self.deps.options.quotas)
-            .with_window(Window::new(self.deps.options.min_age));
+            .with_quotas(options.quotas);
+        let gc = Gc::new(guards, options.gc)
+            .with_deferred(self.deferred.clone())
+            .with_window(Window::new(options.min_age));
         Arc::new(TermTasks {
             health: Some(self.job_health.clone()),
-            ..TermTasks::new(guards, self.deps.options.gc.orphans)
+            ..TermTasks::new(gc)
         })
     }
 }

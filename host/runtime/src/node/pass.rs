@@ -143,7 +143,7 @@ async fn run_admitted(
     if let Err(BackendError::Unavailable(reason)) = held.tasks.guards.record_fork().await {
         tracing::warn!(%reason, "failed to note the fork in the database");
     }
-    let reclaimed = held.tasks.guards.ledger.take_report();
+    let reclaimed = held.tasks.gc.ledger.take_report();
     election.update_reservation(context);
     held.end(keeper).await;
     let mut end = new_record();
@@ -330,9 +330,9 @@ async fn lead(
             stop: stop.clone(),
         }
     };
-    if let Err(error) = update_parked(guards)
+    if let Err(error) = update_parked(&tasks.gc)
         .await
-        .and(guards.refresh_retention(0).await)
+        .and(tasks.gc.refresh_retention(0).await)
     {
         match error {
             BackendError::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
@@ -375,9 +375,9 @@ async fn lead(
         Ok(()) if over => return Err(RuntimeError::LeaseLost),
         drained => drained.map_err(interrupted)?,
     }
-    let counters = &guards.counters;
+    let counters = &tasks.gc.counters;
     let view = context.deps.log.view();
-    let left = left_over(guards, &view.state, until);
+    let left = left_over(&tasks.gc, &view.state, until).await;
     let totals = PassTotals {
         held: left.held.len() as u64,
         waiting: left.waiting,
@@ -386,7 +386,7 @@ async fn lead(
         parts: counters.parts.load(Ordering::Relaxed),
         cleaned: counters.cleaned.load(Ordering::Relaxed),
         expired: counters.expired.load(Ordering::Relaxed),
-        commands: counters.commands.load(Ordering::Relaxed),
+        commands: guards.applied_commands.load(Ordering::Relaxed),
     };
     let plugins: Vec<(String, String)> = pass
         .failures
@@ -409,7 +409,7 @@ async fn lead(
                 .map(|text| (set.responsible_for("storage.reclaim-parts"), text)),
         )
         .collect();
-    let store_suspect = guards.store_problem(&view.state);
+    let store_suspect = tasks.gc.store_problem(&view.state);
     let nothing = left.parked.is_empty()
         && left.conflicts.is_empty()
         && left.failed.is_empty()

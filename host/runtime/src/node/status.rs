@@ -115,7 +115,7 @@ impl<'a> StatusBuilder<'a> {
         // The shared lease sorts first, and its guards have the most complete link cache.
         self.context
             .leases
-            .find_in_terms(|term| Some(term.guards.held(&self.view.state)))
+            .find_in_terms(|term| Some(term.gc.held(&self.view.state)))
             .unwrap_or_else(|| Holds::of(&self.view.state).marked(&self.view.state))
     }
 

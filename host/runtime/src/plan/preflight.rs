@@ -183,7 +183,7 @@ async fn load_and_tick(
         activity: Default::default(),
         failure: ticked.end.failure.map(|_| ticked.end.text),
     };
-    let (plan, not_exercised) = run.end(&[result]);
+    let (plan, not_exercised) = run.end(&[result]).await;
     match plan.plugins.iter().find_map(|ticks| ticks.failure.clone()) {
         Some(failure) => Err(PreflightError::Tick(failure)),
         None => Ok(Preflight {

@@ -18,7 +18,7 @@ use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
 use crate::control::held::held_key;
 use crate::control::listings::ListedService;
 use crate::control::stop_file;
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust, Window};
+use crate::guard::{Gc, Guards, StoreTrust, Window};
 use crate::model::entropy::Entropy;
 use crate::model::error::RuntimeError;
 use crate::model::not_exercised::shown_result;
@@ -114,8 +114,8 @@ fn dry_run<'a>(
         // A live pass on this node would skip these too.
         let stops = stop_file::read(options.stop_file.as_deref());
         set.plugins.retain(|name, _| !stops.stops(name));
-        let guards = run.tasks.guards.clone();
-        let result = drain(&guards, &set, &mut run)
+        let gc = run.tasks.gc.clone();
+        let result = drain(&gc.guards, &set, &mut run)
             .await
             .map_err(|_| RuntimeError::LeaseLost)?;
         let loaded = result.iter().map(|pass| &pass.loaded);
@@ -123,17 +123,17 @@ fn dry_run<'a>(
             .filter(|loaded| !ListedService::needed_by(&loaded.manifest().grants).is_empty())
             .filter_map(|loaded| run.reports.remove(loaded.name()))
             .collect();
-        let (mut report, _) = run.end(&result);
+        let (mut report, _) = run.end(&result).await;
         report.problems = set.problems;
         // The ledger of a dry run has only the removals that need no mark.
-        let mut reclaimed = guards.ledger.take_report();
+        let mut reclaimed = gc.ledger.take_report();
         let marked = report
             .deletes
             .iter()
             .filter(|delete| delete.operation != "orphan" && delete.bytes.is_some())
             .map(|delete| Reclaimed::object(delete.bytes))
             .sum();
-        reclaimed += guards.freed_by(marked).await;
+        reclaimed += gc.freed_by(marked).await;
         let plan = WithReclaimed { report, reclaimed };
         Ok(PlannedPass { plan, reports })
     })
@@ -194,20 +194,19 @@ impl DryRun {
             Dry::new(view, now, store, clock)
                 .with_catalog(Some(reader.clone()))
                 .with_clock_jump(jump),
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(options.confirm_empty_store),
             Arc::new(Entropy::new(options.seed)),
         )
         .with_services(services.clone())
-        .with_options(options.gc, options.quotas)
-        .assuming(assumptions)
-        .with_window(window);
+        .with_quotas(options.quotas)
+        .assuming(assumptions);
+        let gc = Gc::new(guards, options.gc).with_window(window);
         let identity = LeaderIdentity {
             node: options.node.clone(),
             epoch: 0,
         };
         Ok(Self {
-            tasks: Arc::new(TermTasks::new(guards, options.gc.orphans)),
+            tasks: Arc::new(TermTasks::new(gc)),
             identity,
             index,
             now: now.0,
@@ -244,11 +243,11 @@ impl DryRun {
         self.tasks.guards.backend.written_value(&held_key(plugin))
     }
 
-    pub(super) fn end(self, result: &[JobPass]) -> (Plan, Vec<NotExercised>) {
+    pub(super) async fn end(self, result: &[JobPass]) -> (Plan, Vec<NotExercised>) {
         let mut gaps = Vec::new();
         let guards = &self.tasks.guards;
         let end = guards.backend.latest();
-        let left = left_over(guards, &end.state, self.until);
+        let left = left_over(&self.tasks.gc, &end.state, self.until).await;
         let mut noted = guards.backend.take_effects();
         let plugins = result
             .iter()
@@ -265,7 +264,7 @@ impl DryRun {
             conflicts: left.conflicts,
             refused: left.refused,
             held: left.held,
-            store_suspect: guards.store_problem(&end.state),
+            store_suspect: self.tasks.gc.store_problem(&end.state),
             orphans: orphans(&self.tasks),
             plugins,
             problems: Vec::new(),
@@ -305,7 +304,7 @@ fn planned_ticks(
 fn orphans(tasks: &TermTasks<Dry>) -> Option<PlannedOrphans> {
     let guards = &tasks.guards;
     let found = tasks.orphans.found()?;
-    let grace = tasks.orphans.delay(guards);
+    let grace = tasks.orphans.delay(&tasks.gc);
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let reason = |counted: Duration| match &found.held {
         Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {

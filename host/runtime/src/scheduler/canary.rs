@@ -19,7 +19,8 @@ use self::progress::{CanaryProgress, CanaryStep, Comparison, LiveEnd, Occasion, 
 use super::{JobStats, LeaderIdentity, tick_on};
 use crate::backend::{Answers, Backend as _, BackendError, Dry, Live};
 use crate::control::unproven::why_unproven;
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy};
+use crate::guard::Gc;
+use crate::guard::Guards;
 use crate::host::run::CurrentRun;
 use crate::model::outcome::RunOutcome;
 use crate::model::schedule::Failure;
@@ -230,16 +231,11 @@ fn scratch(live: &TermTasks<Live>, view: &Arc<View>, now: UnixMillis) -> Arc<Ter
         backend.clock.clone(),
     )
     .with_catalog(backend.catalog());
-    let guards = Guards::new(
-        dry,
-        Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-        guards.trust.for_dry_run(),
-        guards.entropy.clone(),
-    )
-    .with_services(guards.services.clone())
-    .with_options(guards.gc, guards.quotas)
-    .with_window(guards.window.snapshot());
-    Arc::new(TermTasks::new(guards, live.orphans.options()))
+    let guards = Guards::new(dry, guards.trust.for_dry_run(), guards.entropy.clone())
+        .with_services(guards.services.clone())
+        .with_quotas(guards.quotas);
+    let gc = Gc::new(guards, live.gc.options).with_window(live.gc.window.snapshot());
+    Arc::new(TermTasks::new(gc))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use super::rerun::{PassActivity, Rerun};
 use super::status::{TickStatus, Work};
 use super::{TickResult, audit};
 use crate::backend::{Backend, BackendError};
+use crate::guard::Gc;
 use crate::guard::{DeferReason, Guards};
 use crate::model::report::{LeftObject, left};
 use crate::model::timetable::Timetable;
@@ -175,15 +176,17 @@ pub(crate) struct Remaining {
 
 /// Classifies the remaining marks and the refusals. Marks with a sequence number below
 /// `until` existed when the pass began, so a plugin should have handled them.
-pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u64) -> Remaining {
+pub(crate) async fn left_over<B: Backend>(gc: &Gc<B>, state: &State, until: u64) -> Remaining {
+    // What cannot be read is reported as held.
+    let _ = gc.load_held_streams(state).await;
     let mut left_over = Remaining::default();
     // A suspect store is reported once, not for each object.
-    let is_refused = guards.trust.refusal().is_some();
+    let is_refused = gc.guards.trust.refusal().is_some();
     let deferrals: std::collections::HashMap<u64, DeferReason> =
-        guards.deferred.list().into_iter().collect();
-    let parked = guards.parked.of(state);
-    let cutoff = guards.window.cutoff();
-    let held = guards.held(state).into_iter();
+        gc.deferred.list().into_iter().collect();
+    let parked = gc.parked.of(state);
+    let cutoff = gc.window.cutoff();
+    let held = gc.held(state).into_iter();
     let held: std::collections::HashMap<_, _> = held.map(|(id, _, why)| (id, why)).collect();
     for (seq, id, operation) in state.marks_after(None) {
         if state
@@ -217,7 +220,7 @@ pub(crate) fn left_over<B: Backend>(guards: &Guards<B>, state: &State, until: u6
             None => {}
         }
     }
-    for (id, text) in guards.refusals() {
+    for (id, text) in gc.refusals() {
         let operation = state.mark(id).map_or("none", |(_, operation)| {
             crate::model::report::operation_name(operation)
         });

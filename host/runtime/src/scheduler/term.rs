@@ -109,7 +109,7 @@ pub(crate) async fn run_term(term: Arc<TermContext>, mut set: watch::Receiver<Ar
     term.hard.cancel();
     term.guards.in_flight.close();
     term.guards.in_flight.wait().await;
-    housekeeping::log_reclaimed(&term.guards);
+    housekeeping::log_reclaimed(&term.tasks.gc);
     term.stats.term_ended(&set.borrow(), term.lease.as_deref());
 }
 

@@ -292,7 +292,9 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
     let (began, started) = (clock.boot(), clock.unix());
     let view = async {
         let view = guards.backend.fresh().await?;
-        guards.load_held_streams(&view.state).await?;
+        if loaded.handles_marks() {
+            tasks.gc.load_held_streams(&view.state).await?;
+        }
         Ok(view)
     };
     let ticked = match view.instrument(span.clone()).await {
@@ -402,7 +404,7 @@ pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
         done: items.done,
         failed: items.failed,
         effects: effects.load(Ordering::Relaxed),
-        reclaimed: guards.ledger.take_tick(name),
+        reclaimed: tasks.gc.ledger.take_tick(name),
         advanced: advanced.load(Ordering::Relaxed),
         usage: tick.usage,
         counters,

@@ -59,6 +59,17 @@ pub(crate) struct Canary {
 }
 
 impl LoadedJob {
+    /// Whether its module can list PicoMQ's destroyed queue or act on it.
+    pub(crate) fn handles_marks(&self) -> bool {
+        const FUNCTIONS: [&str; 3] = [
+            "state.destroyed",
+            "storage.delete",
+            "commands.clean-destroyed",
+        ];
+        let mut imported = self.plugin.inspection().functions.iter();
+        imported.any(|function| FUNCTIONS.contains(&function.as_str()))
+    }
+
     pub(crate) fn manifest(&self) -> &Manifest {
         self.plugin.manifest()
     }

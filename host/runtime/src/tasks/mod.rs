@@ -16,12 +16,13 @@ use self::handover::Handover;
 use self::health::HealthCache;
 use self::picomq::orphans::OrphanSweeper;
 use self::picomq::parts::LeakedParts;
-use crate::guard::{Guards, OrphanOptions};
+use crate::guard::{Gc, Guards};
 
 /// The guards of one term or dry run, and the state of its tasks.
 #[derive(Debug)]
 pub(crate) struct TermTasks<B> {
     pub(crate) guards: Arc<Guards<B>>,
+    pub(crate) gc: Arc<Gc<B>>,
     pub(crate) orphans: OrphanSweeper,
     pub(crate) parts: LeakedParts,
     pub(crate) archive: ArchiveWriter,
@@ -32,10 +33,11 @@ pub(crate) struct TermTasks<B> {
 }
 
 impl<B> TermTasks<B> {
-    pub(crate) fn new(guards: Guards<B>, orphans: OrphanOptions) -> Self {
+    pub(crate) fn new(gc: Gc<B>) -> Self {
         Self {
-            guards: Arc::new(guards),
-            orphans: OrphanSweeper::new(orphans),
+            guards: gc.guards.clone(),
+            orphans: OrphanSweeper::new(gc.options.orphans),
+            gc: Arc::new(gc),
             parts: LeakedParts::default(),
             archive: ArchiveWriter::default(),
             file_totals: FileTotals::default(),

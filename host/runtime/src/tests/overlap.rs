@@ -14,12 +14,11 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, LONG, composite};
 use crate::backend::Live;
 use crate::control::picomq::hold::{self, Target};
+use crate::guard::Guards;
 use crate::guard::picomq::testing::World;
-use crate::guard::{
-    CallLimit, DeferredDeletes, Deletion, Guards, Item, OrphanOptions, Refusal, RetryPolicy,
-    StoreTrust,
-};
+use crate::guard::{CallLimit, Deletion, Gc, Item, OrphanOptions, Refusal, StoreTrust};
 use crate::model::entropy::Entropy;
+use crate::model::options::GcOptions;
 use crate::source::JobSet;
 use crate::tasks::picomq::orphans::OrphanSweeper;
 
@@ -33,7 +32,7 @@ struct TestEnvironment {
     cluster: Cluster,
     server: S3Server,
     clock: ManualClock,
-    guards: Guards<Live>,
+    gc: Gc<Live>,
     /// Asks the tick to stop.
     stop: CancellationToken,
     live: Vec<ObjectId>,
@@ -80,17 +79,19 @@ impl TestEnvironment {
             fence: Fence::shared("nobody", 0),
             plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
         };
-        let guards = Guards::new(
-            backend,
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-            StoreTrust::new(false),
-            Arc::new(Entropy::new(Some(1))),
+        let gc = Gc::new(
+            Guards::new(
+                backend,
+                StoreTrust::new(false),
+                Arc::new(Entropy::new(Some(1))),
+            ),
+            GcOptions::default(),
         );
         Self {
             cluster,
             server,
             clock,
-            guards,
+            gc,
             stop: CancellationToken::new(),
             live,
             marked,
@@ -100,7 +101,7 @@ impl TestEnvironment {
     /// Deletes objects within the limit of a large call.
     async fn delete(&self, ids: &[ObjectId]) -> Vec<Deletion> {
         let limit = CallLimit::new(usize::MAX, &self.stop);
-        self.guards
+        self.gc
             .delete("cleaner", ids, &limit)
             .await
             .expect("results")
@@ -158,13 +159,13 @@ impl TestEnvironment {
         assert_eq!(sent, [DELETED; IN_FLIGHT]);
         assert_eq!(rest, vec![Deletion::Postponed; rest.len()]);
         assert_eq!(self.stored(&self.marked), self.marked[IN_FLIGHT..]);
-        assert_eq!(self.guards.deferred.list(), []);
+        assert_eq!(self.gc.deferred.list(), []);
     }
 
     /// Tries to clean every mark and returns how many were removed.
     async fn clean(&self) -> usize {
         let items = self
-            .guards
+            .gc
             .clean("cleaner", &self.marked)
             .await
             .expect("results");
@@ -211,7 +212,7 @@ async fn a_late_commit_or_a_hold_saves_a_waiting_orphan() {
         ..OrphanOptions::default()
     });
     while !sweeper
-        .step(&env.guards, "orphans", 0)
+        .step(&env.gc, "orphans", 0)
         .await
         .expect("a step")
         .complete
@@ -223,7 +224,7 @@ async fn a_late_commit_or_a_hold_saves_a_waiting_orphan() {
         env.cluster.append(&world.commands).await;
         env.hold(orphans[4]).await;
     };
-    let call = sweeper.delete(&env.guards, "orphans", &orphans);
+    let call = sweeper.delete(&env.gc, "orphans", &orphans);
     env.during(call, change).await.expect("results");
     assert_eq!(env.stored(&orphans), orphans[3..5]);
 }
@@ -239,7 +240,7 @@ async fn a_mark_cannot_be_cleaned_while_its_delete_is_in_flight() {
 #[tokio::test]
 async fn no_request_starts_after_the_term_has_ended() {
     let env = TestEnvironment::new(World::new()).await;
-    env.assert_ended_by(|| env.guards.backend.stop.cancel())
+    env.assert_ended_by(|| env.gc.guards.backend.stop.cancel())
         .await;
 }
 
@@ -265,7 +266,7 @@ async fn no_request_starts_without_the_log() {
     let env = TestEnvironment::new(World::new()).await;
     env.during(
         env.delete(&env.marked),
-        env.guards.backend.log.clone().close(),
+        env.gc.guards.backend.log.clone().close(),
     )
     .await;
     assert_eq!(env.stored(&env.marked), env.marked[IN_FLIGHT..]);
@@ -288,7 +289,7 @@ async fn no_request_overlaps_the_verification_of_a_wrong_store() {
 async fn a_verdict_that_expires_during_a_call_is_renewed() {
     for lost in [false, true] {
         let env = TestEnvironment::new(World::new()).await;
-        assert_eq!(env.guards.is_store_refused().await, Ok(false));
+        assert_eq!(env.gc.guards.is_store_refused().await, Ok(false));
         env.clock.advance(Duration::from_secs(29));
         let change = async {
             if lost {

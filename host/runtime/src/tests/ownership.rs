@@ -10,12 +10,14 @@ use aedile_storage::DeleteOutcome;
 
 use super::cluster::Cluster;
 use crate::backend::{Backend as _, BackendError, Dry};
+use crate::guard::Guards;
 use crate::guard::picomq::testing::{NOW, World};
 use crate::guard::{
-    CallLimit, ConfirmStore, DeferredDeletes, Deletion, Guards, Refusal, RetryPolicy, StoreTrust,
-    confirm_store, verify_store_with_reader,
+    CallLimit, ConfirmStore, Deletion, Gc, Refusal, StoreTrust, confirm_store,
+    verify_store_with_reader,
 };
 use crate::model::entropy::Entropy;
+use crate::model::options::GcOptions;
 use crate::tasks::TermTasks;
 use crate::tasks::picomq::orphans::OrphanSweeper;
 use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
@@ -105,18 +107,20 @@ impl TestEnvironment {
     }
 
     /// The guards of a dry run that starts now, and their clock.
-    async fn guards(&self) -> (Guards<Dry>, ManualClock) {
+    async fn gc(&self) -> (Gc<Dry>, ManualClock) {
         let clock = ManualClock::new(UnixMillis(NOW));
         let view = self.cluster.view().await;
         let store = self.cluster.store();
         let dry = Dry::new(view, UnixMillis(NOW), store, Arc::new(clock.clone()));
-        let guards = Guards::new(
-            dry.with_catalog(Some(Arc::new(self.reader().await))),
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-            StoreTrust::new(false),
-            Arc::new(Entropy::new(Some(1))),
+        let gc = Gc::new(
+            Guards::new(
+                dry.with_catalog(Some(Arc::new(self.reader().await))),
+                StoreTrust::new(false),
+                Arc::new(Entropy::new(Some(1))),
+            ),
+            GcOptions::default(),
         );
-        (guards, clock)
+        (gc, clock)
     }
 }
 
@@ -238,35 +242,33 @@ async fn the_sweep_of_a_clone_keeps_uploads_that_production_committed() {
     env.cluster.put(&uploads, b"data");
     // Neither probed nor on the first page: only the full listing shows it.
     env.cluster.put(&[ObjectId(0xffff)], b"data");
-    let (guards, _) = env.guards().await;
-    assert_eq!(guards.is_store_refused().await, Ok(false));
+    let (gc, _) = env.gc().await;
+    assert_eq!(gc.guards.is_store_refused().await, Ok(false));
     let sweeper = OrphanSweeper::new(OrphanOptions {
         grace: Duration::ZERO,
         ..OrphanOptions::default()
     });
-    let swept = sweeper.step(&guards, "orphans", 0).await;
+    let swept = sweeper.step(&gc, "orphans", 0).await;
     assert!(
         matches!(&swept, Err(BackendError::Unavailable(text)) if text.contains("object 65535")),
         "{swept:?}"
     );
     sweeper
-        .delete(&guards, "orphans", &uploads)
+        .delete(&gc, "orphans", &uploads)
         .await
         .expect("answers");
-    guards
-        .delete("cleaner", &env.marked, &CallLimit::default())
+    gc.delete("cleaner", &env.marked, &CallLimit::default())
         .await
         .expect("answers");
-    assert_eq!(guards.backend.take_effects().deletes, []);
+    assert_eq!(gc.guards.backend.take_effects().deletes, []);
 }
 
 #[tokio::test]
 async fn the_verdict_is_renewed_during_a_term() {
     let env = TestEnvironment::new(5, 2).await;
-    let (guards, clock) = env.guards().await;
+    let (gc, clock) = env.gc().await;
     let delete = async |at: usize| {
-        guards
-            .delete("cleaner", &[env.marked[at]], &CallLimit::default())
+        gc.delete("cleaner", &[env.marked[at]], &CallLimit::default())
             .await
             .expect("answers")
             .remove(0)
@@ -280,8 +282,8 @@ async fn the_verdict_is_renewed_during_a_term() {
     ));
     env.cluster.remove(&[ObjectId(7)]);
     clock.advance(Duration::from_secs(30));
-    guards.recheck_blockers().await.expect("inspected");
-    assert_eq!(guards.trust.refusal(), None);
+    gc.recheck_blockers().await.expect("inspected");
+    assert_eq!(gc.guards.trust.refusal(), None);
     assert_eq!(delete(1).await, Deletion::Outcome(DeleteOutcome::Deleted));
 }
 
@@ -321,10 +323,7 @@ async fn what_picomq_uploads_or_deletes_after_the_view_is_not_evidence() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
     let mut env = TestEnvironment::new(30, 1).await;
-    let tasks = Arc::new(TermTasks::new(
-        env.guards().await.0,
-        OrphanOptions::default(),
-    ));
+    let tasks = Arc::new(TermTasks::new(env.gc().await.0));
     let destroyed = env.live[1..].to_vec();
     env.change(|world| world.compact(&destroyed, &[])).await;
     env.cluster.remove(&env.live);

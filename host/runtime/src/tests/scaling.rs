@@ -13,9 +13,11 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{Cluster, LONG};
 use crate::JobSpec;
 use crate::backend::Live;
+use crate::guard::Guards;
 use crate::guard::picomq::testing::{EPOCH, NODE, World};
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::guard::{Gc, StoreTrust};
 use crate::model::entropy::Entropy;
+use crate::model::options::GcOptions;
 use crate::model::origin::Origin;
 use crate::scheduler::{LeaderIdentity, tick};
 use crate::source::{GrantSource, JobSet, load};
@@ -58,10 +60,12 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         fence: Fence::shared("nobody", 0),
         plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
     };
-    let deferred = Arc::new(DeferredDeletes::new(RetryPolicy::Once));
     let entropy = Arc::new(Entropy::new(Some(1)));
-    let guards = Guards::new(live, deferred, StoreTrust::new(false), entropy);
-    let tasks = Arc::new(TermTasks::new(guards, Default::default()));
+    let gc = Gc::new(
+        Guards::new(live, StoreTrust::new(false), entropy),
+        GcOptions::default(),
+    );
+    let tasks = Arc::new(TermTasks::new(gc));
     let node = "a".to_owned();
     let authority = Arc::new(|| true);
     let identity = LeaderIdentity { node, epoch: 1 };

@@ -12,9 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, KV_TTL, LONG};
 use crate::backend::Live;
+use crate::guard::Guards;
 use crate::guard::picomq::testing::World;
-use crate::guard::{CallLimit, DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::guard::{CallLimit, Gc, StoreTrust};
 use crate::model::entropy::Entropy;
+use crate::model::options::GcOptions;
 use crate::source::JobSet;
 use crate::{JobState, Parts, Role, Runtime, Services};
 
@@ -101,7 +103,7 @@ async fn overlapping_leaders_clean_each_mark_once() {
     cluster.put(&delete, b"data");
     let one = cluster.log().await;
     let two = cluster.log().await;
-    let guards = |log| {
+    let gc = |log| {
         let until = cluster.clock.boot() + LONG;
         let live = Live {
             log,
@@ -114,23 +116,25 @@ async fn overlapping_leaders_clean_each_mark_once() {
             fence: Fence::shared("nobody", 0),
             plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
         };
-        Guards::new(
-            live,
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-            StoreTrust::new(false),
-            Arc::new(Entropy::new(Some(1))),
+        Gc::new(
+            Guards::new(
+                live,
+                StoreTrust::new(false),
+                Arc::new(Entropy::new(Some(1))),
+            ),
+            GcOptions::default(),
         )
     };
-    let both = [guards(one.clone()), guards(two.clone())];
+    let both = [gc(one.clone()), gc(two.clone())];
     for chunk in delete.chunks(250) {
-        let drain = |guards: &'static str, at: usize| {
+        let drain = |gc: &'static str, at: usize| {
             let both = &both;
             async move {
                 let deleted = both[at]
-                    .delete(guards, chunk, &CallLimit::default())
+                    .delete(gc, chunk, &CallLimit::default())
                     .await
                     .expect("deleted");
-                let cleaned = both[at].clean(guards, chunk).await.expect("cleaned");
+                let cleaned = both[at].clean(gc, chunk).await.expect("cleaned");
                 (deleted.len(), cleaned)
             }
         };
@@ -165,33 +169,35 @@ async fn past_its_authority_a_holder_sends_nothing() {
     cluster.put(&delete, b"data");
     let log = cluster.log().await;
     let before = log.view().index;
-    let guards = Guards::new(
-        Live {
-            log: log.clone(),
-            store: cluster.store(),
-            authority: Authority::fixed(cluster.clock.clone(), cluster.clock.boot()),
-            clock: cluster.clock.clone(),
-            stop: CancellationToken::new(),
-            catch_up: Duration::from_secs(10),
-            clock_guard: Arc::default(),
-            fence: Fence::shared("nobody", 0),
-            plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
-        },
-        Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
-        StoreTrust::new(false),
-        Arc::new(Entropy::new(Some(1))),
+    let gc = Gc::new(
+        Guards::new(
+            Live {
+                log: log.clone(),
+                store: cluster.store(),
+                authority: Authority::fixed(cluster.clock.clone(), cluster.clock.boot()),
+                clock: cluster.clock.clone(),
+                stop: CancellationToken::new(),
+                catch_up: Duration::from_secs(10),
+                clock_guard: Arc::default(),
+                fence: Fence::shared("nobody", 0),
+                plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
+            },
+            StoreTrust::new(false),
+            Arc::new(Entropy::new(Some(1))),
+        ),
+        GcOptions::default(),
     );
     use crate::backend::BackendError::LeaseLost;
     assert_eq!(
-        guards.delete("x", &delete, &CallLimit::default()).await,
+        gc.delete("x", &delete, &CallLimit::default()).await,
         Err(LeaseLost)
     );
-    assert_eq!(guards.expire("x").await, Err(LeaseLost));
+    assert_eq!(gc.expire("x").await, Err(LeaseLost));
     let put = Command::PutKv {
         key: "aedile/kv/x/y".to_owned(),
         value: Vec::new(),
     };
-    assert_eq!(guards.propose("x", vec![put]).await, Err(LeaseLost));
+    assert_eq!(gc.guards.propose("x", vec![put]).await, Err(LeaseLost));
     assert!(delete.iter().all(|&id| cluster.has(id)));
     assert_eq!(log.catch_up(LONG).await.expect("caught up").index, before);
     log.close().await;

@@ -22,7 +22,8 @@ use crate::backend::named_secrets::TestSecrets;
 use crate::backend::services::{Assumptions, Services};
 use crate::backend::{Backend as _, Dry, World};
 use crate::control::check_input;
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::guard::Gc;
+use crate::guard::{Guards, StoreTrust};
 use crate::host::sql::tally::STATEMENT;
 use crate::model::entropy::{Entropy, tick_seed};
 use crate::model::not_exercised::DataSource;
@@ -173,16 +174,15 @@ impl<'a> Runner<'a> {
         );
         let guards = Guards::new(
             backend,
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(environment.options.confirm_empty_store),
             Arc::new(Entropy::new(Some(1))),
         );
         let RuntimeOptions { gc, quotas, .. } = environment.options;
         let guards = guards
             .with_services(self.services.clone())
-            .with_options(gc, quotas)
+            .with_quotas(quotas)
             .assuming(Assumptions::of_missing_settings());
-        Arc::new(TermTasks::new(guards, gc.orphans))
+        Arc::new(TermTasks::new(Gc::new(guards, gc)))
     }
 
     pub(super) fn start(&self) -> World {
@@ -360,7 +360,7 @@ impl<'a> Runner<'a> {
 
     async fn run(&self, most: usize) -> TestReport {
         let baseline = self.converge(Fault::Nothing).await;
-        let mut report = self.report(&baseline);
+        let mut report = self.report(&baseline).await;
         if report.trial.failure.is_none() {
             if let Some(sql) = report.sql.as_mut().filter(|_| most > 0) {
                 sql.repeat = Some(self.repeat().await);
@@ -422,11 +422,16 @@ impl<'a> Runner<'a> {
     }
 
     /// Reports the baseline run.
-    fn report(&self, baseline: &RunResult) -> TestReport {
+    async fn report(&self, baseline: &RunResult) -> TestReport {
         let guards = &baseline.tasks.guards;
         let mut noted = guards.backend.take_effects();
         let state = guards.backend.latest().state.clone();
-        let left = left_over(guards, &state, self.start.view.state.next_mark_seq());
+        let left = left_over(
+            &baseline.tasks.gc,
+            &state,
+            self.start.view.state.next_mark_seq(),
+        )
+        .await;
         let answers = noted.answers.remove(self.loaded.name()).unwrap_or_default();
         let unscripted = (noted.unscripted.first())
             .map(|request| format!("--responses has no response for {request}"));
@@ -450,7 +455,7 @@ impl<'a> Runner<'a> {
                 cleans: noted.cleans,
                 expires: noted.expires,
                 refused: [left.refused, left.conflicts].concat(),
-                store_suspect: guards.store_problem(&state),
+                store_suspect: baseline.tasks.gc.store_problem(&state),
                 failure: unscripted.or(baseline.failure.clone()),
                 boundary: journal.boundary.clone(),
                 ..Trial::default()

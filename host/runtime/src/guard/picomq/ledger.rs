@@ -14,7 +14,7 @@ use aedile_storage::DeleteOutcome;
 
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::control::confirmed_write::is_confirmed;
-use crate::guard::{Guards, IdMap, IdSet, LinkState};
+use crate::guard::{Gc, IdMap, IdSet, LinkState};
 use crate::model::lock;
 use crate::model::reclaimed::Reclaimed;
 
@@ -111,7 +111,7 @@ impl Ledger {
     }
 }
 
-impl<B: Backend> Guards<B> {
+impl<B: Backend> Gc<B> {
     /// Notes the outcomes of deleting `candidates`. `absent` lists objects
     /// that were already gone, which S3 reports as deleted.
     pub(super) fn account_deletes(
@@ -120,10 +120,10 @@ impl<B: Backend> Guards<B> {
         outcomes: &[(ObjectId, DeleteOutcome)],
     ) {
         // A dry run looks up each of these objects, so a plan uses their exact sizes.
-        if self.backend.is_dry_run() {
+        if self.guards.backend.is_dry_run() {
             return;
         }
-        let state = &self.backend.latest().state;
+        let state = &self.guards.backend.latest().state;
         let has_own_delete = |id| {
             state
                 .mark(id)
@@ -159,15 +159,15 @@ impl<B: Backend> Guards<B> {
         ids: &[ObjectId],
         mut commands: Vec<Command>,
     ) -> Result<Vec<Answer>, BackendError> {
-        let state = &self.backend.latest().state;
+        let state = &self.guards.backend.latest().state;
         let taken = lock(&self.ledger.uncounted).take(state, ids);
         let more = self.freed_by(self.measure(state, ids, &taken)).await;
         if more.is_empty() {
-            return self.propose(plugin, commands).await;
+            return self.guards.propose(plugin, commands).await;
         }
         let total = self.ledger.next_total(state, plugin, more);
         commands.push(total.store(plugin));
-        let mut answers = self.propose(plugin, commands).await;
+        let mut answers = self.guards.propose(plugin, commands).await;
         let last = answers.as_mut().ok().and_then(Vec::pop);
         if last.as_ref().is_some_and(is_confirmed) {
             self.ledger.credit(plugin, more, total);
@@ -209,7 +209,8 @@ impl<B: Backend> Guards<B> {
             return deleted;
         }
         match self
-            .until_term_ends(self.backend.store().deletes_free_space())
+            .guards
+            .until_term_ends(self.guards.backend.store().deletes_free_space())
             .await
         {
             Ok(true) => deleted,
@@ -224,11 +225,11 @@ impl<B: Backend> Guards<B> {
         }
         let total = self
             .ledger
-            .next_total(&self.backend.latest().state, plugin, more);
+            .next_total(&self.guards.backend.latest().state, plugin, more);
         self.ledger.credit(plugin, more, total);
-        if !self.backend.is_dry_run()
+        if !self.guards.backend.is_dry_run()
             && let Err(BackendError::Unavailable(reason)) =
-                self.propose(plugin, vec![total.store(plugin)]).await
+                self.guards.propose(plugin, vec![total.store(plugin)]).await
         {
             tracing::warn!(plugin, %reason, "failed to store the total of reclaimed bytes");
         }

@@ -3,6 +3,7 @@
 pub(super) mod backlinks;
 pub(crate) mod composites;
 pub(crate) mod delete;
+pub(super) mod gc;
 pub(crate) mod holds;
 pub(super) mod judge;
 #[cfg(test)]

@@ -6,36 +6,36 @@ use aedile_log::Answer;
 
 use crate::backend::{Backend, BackendError};
 use crate::control::picomq::parked::{Edit, ParkedObject, edit};
-use crate::guard::Guards;
+use crate::guard::Gc;
 
 /// The proposer shown in a dry run.
 const PROPOSER: &str = "aedile";
 
 /// Updates the parked records. Does not access the database if nothing needs to change.
-pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), BackendError> {
-    let now = guards.backend.clock().boot();
-    let due = guards.deferred.due(now);
-    let view = guards.backend.latest();
-    let planned = edit(&view.state, &guards.parked.of(&view.state).all, &due);
+pub(crate) async fn update_parked<B: Backend>(gc: &Gc<B>) -> Result<(), BackendError> {
+    let now = gc.guards.backend.clock().boot();
+    let due = gc.deferred.due(now);
+    let view = gc.guards.backend.latest();
+    let planned = edit(&view.state, &gc.parked.of(&view.state).all, &due);
     if planned.commands.is_empty() {
-        settle(guards, &due, &planned);
+        settle(gc, &due, &planned);
         return Ok(());
     }
-    guards.authority()?;
-    let since = guards.backend.now().await?.0;
+    gc.guards.authority()?;
+    let since = gc.guards.backend.now().await?.0;
     let due: Vec<ParkedObject> = due
         .into_iter()
         .map(|object| ParkedObject { since, ..object })
         .collect();
     // Recompute the update from a fresh view before writing.
-    let view = guards.backend.fresh().await?;
-    let parked = guards.parked.of(&view.state);
+    let view = gc.guards.backend.fresh().await?;
+    let parked = gc.parked.of(&view.state);
     let edit = edit(&view.state, &parked.all, &due);
     if edit.commands.is_empty() {
-        settle(guards, &due, &edit);
+        settle(gc, &due, &edit);
         return Ok(());
     }
-    let answers = guards.propose(PROPOSER, edit.commands.clone()).await?;
+    let answers = gc.guards.propose(PROPOSER, edit.commands.clone()).await?;
     if answers.contains(&Answer::Unknown) {
         return Err(BackendError::Unavailable(
             "the update of parked objects was not acknowledged and will be retried".to_owned(),
@@ -65,20 +65,18 @@ pub(crate) async fn update_parked<B: Backend>(guards: &Guards<B>) -> Result<(), 
             "the parked list is full; retrying these objects hourly"
         );
     }
-    settle(guards, &due, &edit);
+    settle(gc, &due, &edit);
     let released = edit.retried.iter().chain(&edit.forgotten);
-    guards.deferred.forget(released.copied());
+    gc.deferred.forget(released.copied());
     Ok(())
 }
 
 /// Drops the deferrals of objects that are parked or unmarked, and reschedules those that
 /// did not fit.
-fn settle<B: Backend>(guards: &Guards<B>, due: &[ParkedObject], edit: &Edit) {
-    let now = guards.backend.clock().boot();
-    guards.deferred.reschedule(&edit.no_room, now);
+fn settle<B: Backend>(gc: &Gc<B>, due: &[ParkedObject], edit: &Edit) {
+    let now = gc.guards.backend.clock().boot();
+    gc.deferred.reschedule(&edit.no_room, now);
     let no_room: HashSet<u64> = edit.no_room.iter().copied().collect();
     let ids = due.iter().map(|object| object.id);
-    guards
-        .deferred
-        .forget(ids.filter(|id| !no_room.contains(id)));
+    gc.deferred.forget(ids.filter(|id| !no_room.contains(id)));
 }

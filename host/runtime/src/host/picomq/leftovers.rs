@@ -99,7 +99,7 @@ impl<B: Backend> PluginHost<B> {
     ) -> Reply<(Vec<Scanned>, Option<String>)> {
         let tasks = self.tasks.clone();
         self.tracked_reply(async move {
-            let leftovers = Leftovers::open(&tasks, kind).await?;
+            let leftovers = Leftovers::open(&tasks.gc, &tasks.orphans, kind).await?;
             let (mut found, next) = leftovers.scan(cursor.as_deref(), limit).await?;
             for reason in found.iter_mut().filter_map(|found| found.retained.as_mut()) {
                 reason.truncate(reason.floor_char_boundary(REASON_BYTES));
@@ -117,7 +117,7 @@ impl<B: Backend> PluginHost<B> {
         let tasks = self.tasks.clone();
         let plugin = self.plugin.clone();
         let items = self.tracked_reply(async move {
-            let leftovers = Leftovers::open(&tasks, kind).await?;
+            let leftovers = Leftovers::open(&tasks.gc, &tasks.orphans, kind).await?;
             Ok(leftovers.remove(&plugin, &candidates).await?)
         });
         Ok(items

@@ -37,7 +37,7 @@ impl<B: Backend> PluginHost<B> {
         let plugin = self.plugin.clone();
         let approved = self.approved_orphans().unwrap_or(0);
         let portion = self
-            .tracked(async move { tasks.orphans.step(&tasks.guards, &plugin, approved).await })
+            .tracked(async move { tasks.orphans.step(&tasks.gc, &plugin, approved).await })
             .await?;
         if let Ok(SweepStep { found, .. }) = &portion
             && let Some(reason) = found.held.as_ref()
@@ -78,7 +78,7 @@ impl<B: Backend> PluginHost<B> {
         let tasks = self.tasks.clone();
         let plugin = self.plugin.clone();
         let deletions = self
-            .tracked(async move { tasks.orphans.delete(&tasks.guards, &plugin, &asked).await })
+            .tracked(async move { tasks.orphans.delete(&tasks.gc, &plugin, &asked).await })
             .await?;
         Ok(deletions.map(|deletions| self.outcomes(&ids, deletions)))
     }

@@ -13,7 +13,7 @@ impl<B: Backend> PluginHost<B> {
         let tasks = self.tasks.clone();
         let plugin = self.plugin.clone();
         let step =
-            self.tracked_reply(async move { Ok(tasks.parts.step(&tasks.guards, &plugin).await?) });
+            self.tracked_reply(async move { Ok(tasks.parts.step(&tasks.gc, &plugin).await?) });
         Ok(step.await?.map(|step| {
             self.advanced.fetch_or(step.more, Ordering::Relaxed);
             let (ids, deletions): (Vec<_>, Vec<_>) = step.deletions.into_iter().unzip();

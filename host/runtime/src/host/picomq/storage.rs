@@ -14,13 +14,13 @@ use crate::host::PluginHost;
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn delete_bytes(&self, ids: Vec<u64>) -> Call<Vec<DeleteOutcome>> {
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
-        let guards = self.guards.clone();
+        let gc = self.tasks.gc.clone();
         let plugin = self.plugin.clone();
         let limit = guard::CallLimit::new(ids.len(), &self.stop);
         // The task outlives an interrupted tick, but only to join its requests.
         let _interrupted = limit.end_on_drop();
         let deletions = self
-            .tracked(async move { guards.delete(&plugin, &asked, &limit).await })
+            .tracked(async move { gc.delete(&plugin, &asked, &limit).await })
             .await?;
         Ok(deletions.map(|deletions| self.outcomes(&ids, deletions)))
     }

@@ -9,7 +9,7 @@ use aedile_clock::watch;
 
 use super::{pause, report};
 use crate::backend::{Backend as _, Live};
-use crate::guard::{Guards, update_parked};
+use crate::guard::{Gc, update_parked};
 use crate::model::reclaimed::ReclaimedTotals;
 use crate::scheduler::TermContext;
 use crate::source::JobSet;
@@ -20,40 +20,49 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const FIRST_VERIFICATION: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(term: &TermContext, set: &watch::Receiver<Arc<JobSet>>) {
-    let (guards, lease) = (&term.guards, term.lease.as_deref());
+    let (guards, gc, lease) = (&term.guards, &term.tasks.gc, term.lease.as_deref());
     let mut next_report = term.clock.boot();
     // After a failure, the first write of a file tries again.
     let verifying = guards.trust.verify_if_standalone(&guards.backend);
     let verifying = term.clock.timeout(FIRST_VERIFICATION, Box::pin(verifying));
     let _ = term.soft.run_until_cancelled(verifying).await;
     while !term.soft.is_cancelled() {
-        if term.clock.boot() >= next_report && log_reclaimed(guards) {
+        if term.clock.boot() >= next_report && log_reclaimed(gc) {
             next_report = term.clock.boot() + REPORT_INTERVAL;
         }
         term.tasks.orphans.abandon_if_idle(term.clock.boot());
         let turn = leases_before(lease, &set.borrow());
-        let mut updated = guards.refresh_retention(turn).await;
+        let mut updated = gc.refresh_retention(turn).await;
         if lease.is_none() {
             updated = updated.and(guards.record_fork().await);
-            updated = updated.and(update_parked(guards).await);
+            updated = updated.and(update_parked(gc).await);
         }
         report(term, "update parked and held objects", updated);
         // A later round retries any failure.
-        let _ = term
-            .soft
-            .run_until_cancelled(guards.recheck_blockers())
-            .await;
+        let _ = term.soft.run_until_cancelled(gc.recheck_blockers()).await;
+        if lease.is_none() && !has_job_on_marks(&set.borrow()) {
+            // Only the status needs this.
+            let view = guards.backend.latest();
+            let loading = gc.load_held_streams(&view.state);
+            let _ = term.soft.run_until_cancelled(loading).await;
+        }
         pause(term).await;
     }
 }
 
+/// Whether the ticks of a job under the shared lease find out which marks are held.
+fn has_job_on_marks(set: &JobSet) -> bool {
+    let mut jobs = set.plugins.values();
+    jobs.any(|job| job.is_led_by(None) && job.handles_marks())
+}
+
 /// Logs what the term has reclaimed since its last such line. Returns whether there was any.
-pub(crate) fn log_reclaimed(guards: &Guards<Live>) -> bool {
-    let recent = guards.ledger.take_report();
+pub(crate) fn log_reclaimed(gc: &Gc<Live>) -> bool {
+    let recent = gc.ledger.take_report();
     if recent.is_empty() {
         return false;
     }
-    let cluster = ReclaimedTotals::new(&guards.backend.latest().state);
+    let cluster = ReclaimedTotals::new(&gc.guards.backend.latest().state);
     tracing::info!(
         bytes = recent.bytes,
         objects = recent.objects,

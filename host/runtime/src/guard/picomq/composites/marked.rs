@@ -9,7 +9,7 @@ use aedile_storage::Composite;
 
 use super::CompositeEntry;
 use crate::backend::{Backend, BackendError};
-use crate::guard::{Guards, LinkIndex, READ_CONCURRENCY};
+use crate::guard::{Gc, LinkIndex, READ_CONCURRENCY};
 use crate::model::lock;
 
 /// The composites kept until a plugin first records them, which none does if it is disabled.
@@ -66,7 +66,7 @@ impl MarkedLinks {
     }
 }
 
-impl<B: Backend> Guards<B> {
+impl<B: Backend> Gc<B> {
     /// Learns the links of the composites among these marked objects, before they are deleted. One
     /// that cannot be read is left to the orphan sweep, and does not delay its own deletion.
     pub(crate) async fn learn_marked(
@@ -79,8 +79,12 @@ impl<B: Backend> Guards<B> {
         if unread.is_empty() {
             return Ok(());
         }
-        let read = self.backend.store().links_many(&unread, READ_CONCURRENCY);
-        for (id, found) in self.until_term_ends(read).await? {
+        let read = self
+            .guards
+            .backend
+            .store()
+            .links_many(&unread, READ_CONCURRENCY);
+        for (id, found) in self.guards.until_term_ends(read).await? {
             let parts = match found {
                 Ok(Composite::Links(parts)) => parts,
                 Ok(_) => Vec::new(),

@@ -7,13 +7,13 @@ use aedile_state::{Changes, Command, ObjectId};
 
 use super::sorted_unique;
 use crate::backend::{Backend, BackendError};
-use crate::guard::{CHUNK, CleanVerdict, Guards, IdMap, Item, judge_clean};
+use crate::guard::{CHUNK, CleanVerdict, Gc, IdMap, Item, judge_clean};
 use crate::model::lock;
 
 /// Size above which unmarked objects are pruned from the set of confirmed deletes.
 const PRUNE_THRESHOLD: usize = 100_000;
 
-impl<B: Backend> Guards<B> {
+impl<B: Backend> Gc<B> {
     /// Removes marks from the destroyed queue. Results are in input order.
     pub(crate) async fn clean(
         &self,
@@ -23,9 +23,9 @@ impl<B: Backend> Guards<B> {
         let mut answers = IdMap::default();
         answers.reserve(ids.len());
         let mut allowed = Vec::with_capacity(ids.len());
-        let view = self.backend.latest();
+        let view = self.guards.backend.latest();
         // If this is the wrong store, cleaning would leak the objects in the right one.
-        if let Some(text) = self.trust.refusal() {
+        if let Some(text) = self.guards.trust.refusal() {
             return Ok(vec![Item::Rejected(text); ids.len()]);
         }
         {
@@ -51,7 +51,11 @@ impl<B: Backend> Guards<B> {
         let answers_of = match &commands[..] {
             [] => Vec::new(),
             _ => {
-                commands.extend(self.trust.store_record(&self.backend, &view.state));
+                commands.extend(
+                    self.guards
+                        .trust
+                        .store_record(&self.guards.backend, &view.state),
+                );
                 self.propose_clean(plugin, &allowed, commands).await?
             }
         };

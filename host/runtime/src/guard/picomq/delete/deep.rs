@@ -19,7 +19,7 @@ use super::{CallLimit, Deletion, NOT_SENT, Refusal, Sent, Targets, failure_reaso
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::guard::picomq::judge::{PartVerdict, judge_part};
 use crate::guard::picomq::links::{LinkState, UnreadableComposite};
-use crate::guard::{CHUNK, DeferReason, Guards, IdMap};
+use crate::guard::{CHUNK, DeferReason, Gc, IdMap};
 use crate::model::lock;
 
 /// Maximum composites per batch.
@@ -66,7 +66,7 @@ struct Batch {
     failed: HashMap<ObjectId, DeleteOutcome>,
 }
 
-impl<B: Backend> Guards<B> {
+impl<B: Backend> Gc<B> {
     /// Deletes the composites `ids` and their parts. The limit applies between batches,
     /// because an interrupted batch would start again from its first part.
     pub(super) async fn delete_deep(
@@ -87,7 +87,7 @@ impl<B: Backend> Guards<B> {
             let view = self.synced_view().await?;
             let (next, _) = rest.split_at(rest.len().min(MAX_COMPOSITES));
             self.links
-                .load_marked(&self.backend, &view.state, next)
+                .load_marked(&self.guards.backend, &view.state, next)
                 .await?;
             let consumed = self.delete_batch(plugin, next, answers).await?;
             rest = rest.get(consumed..).unwrap_or_default();

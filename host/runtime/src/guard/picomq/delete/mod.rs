@@ -71,7 +71,7 @@ pub(crate) use self::limit::CallLimit;
 pub(crate) use self::send::{Sent, Targets, report_progress};
 use super::judge::judge;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
-use crate::guard::{Action, CHUNK, Conflict, DeferReason, Guards, IdMap, IdSet, Permit, Verdict};
+use crate::guard::{Action, CHUNK, Conflict, DeferReason, Gc, IdMap, IdSet, Permit, Verdict};
 use crate::model::lock;
 
 /// Maximum refusals kept for reports.
@@ -123,7 +123,7 @@ pub(crate) struct DeleteState {
     refused: Mutex<IdMap<String>>,
 }
 
-impl<B: Backend> Guards<B> {
+impl<B: Backend> Gc<B> {
     /// Deletes those of `ids` that pass every check. Results are in input order.
     pub(crate) async fn delete(
         &self,
@@ -131,10 +131,10 @@ impl<B: Backend> Guards<B> {
         ids: &[ObjectId],
         limit: &CallLimit,
     ) -> Result<Vec<Deletion>, BackendError> {
-        self.authority()?;
+        self.guards.authority()?;
         // A stale view is enough to partition, since each request is checked against a
         // fresh one.
-        let view = self.backend.latest();
+        let view = self.guards.backend.latest();
         let mut plain = sorted_unique(ids);
         let deep: Vec<ObjectId> = plain
             .extract_if(.., |id| is_deep(&view.state, *id))
@@ -166,14 +166,14 @@ impl<B: Backend> Guards<B> {
         let mut rest = &candidates[..];
         while !rest.is_empty() {
             let mut next = &rest[..rest.len().min(CHUNK)];
-            let absent = if self.trust.is_verified(self.boot()) {
+            let absent = if self.guards.trust.is_verified(self.guards.boot()) {
                 Some(HashSet::new())
             } else {
                 self.verify_store_for(&view.state, next, answers).await?
             };
             if let Some(absent) = absent {
                 // If nothing identifies the store, delete only the objects just looked up.
-                if self.trust.is_verified(self.boot()) {
+                if self.guards.trust.is_verified(self.guards.boot()) {
                     next = rest;
                 }
                 self.learn_marked(&view.state, next.iter().copied()).await?;
@@ -196,8 +196,9 @@ impl<B: Backend> Guards<B> {
 
     /// Whether a call with these results so far may start more work.
     fn may_continue(&self, limit: &CallLimit, answers: &IdMap<Deletion>) -> bool {
-        let progressed = !self.backend.is_dry_run() && answers.values().any(Deletion::is_gone);
-        limit.admits(self.boot(), progressed)
+        let progressed =
+            !self.guards.backend.is_dry_run() && answers.values().any(Deletion::is_gone);
+        limit.admits(self.guards.boot(), progressed)
     }
 
     /// Deletes the objects that pass a final check and records the outcomes. `absent` lists
@@ -254,7 +255,7 @@ impl<B: Backend> Guards<B> {
         // Record successes last. A success after a failure shows that the store works,
         // which makes the failed object eligible for parking.
         self.deferred
-            .deleted(gone.iter().map(|id| id.0), self.boot());
+            .deleted(gone.iter().map(|id| id.0), self.guards.boot());
         lock(&self.deletes.deleted).extend(&gone);
         let mut refused = lock(&self.deletes.refused);
         for id in &gone {
@@ -264,7 +265,8 @@ impl<B: Backend> Guards<B> {
 
     /// Defers an object. Returns whether it is newly deferred.
     fn defer(&self, id: ObjectId, why: DeferReason) -> bool {
-        self.deferred.put(id.0, why, self.boot(), &self.entropy)
+        self.deferred
+            .put(id.0, why, self.guards.boot(), &self.guards.entropy)
     }
 
     /// Returns the objects that can be deleted and records a result for each of the others.
@@ -363,7 +365,11 @@ impl<B: Backend> Guards<B> {
         if candidates.is_empty() {
             return Ok(None);
         }
-        match self.permit(Action::DeleteMarked, state, candidates).await? {
+        match self
+            .guards
+            .permit(Action::DeleteMarked, state, candidates)
+            .await?
+        {
             Permit::Granted { absent } => Ok(Some(absent)),
             Permit::Refused(reason) => {
                 for &id in candidates {

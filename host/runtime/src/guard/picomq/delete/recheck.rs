@@ -6,12 +6,13 @@ use async_trait::async_trait;
 
 use super::CallLimit;
 use crate::backend::{Backend, BackendError};
+use crate::guard::Gc;
 use crate::guard::Guards;
 
 /// Catches up with the log and judges objects again just before their requests are sent.
 /// Requests that leave together share one check.
 pub(super) struct Recheck<'a, B, J> {
-    guards: &'a Guards<B>,
+    gc: &'a Gc<B>,
     judge: J,
     limit: Option<&'a CallLimit>,
     /// Whether the deletes rely on a verdict about the whole store, which can expire.
@@ -27,12 +28,12 @@ where
 {
     /// `judge` returns the objects that may still be deleted. The caller must have verified
     /// the store for them.
-    pub(super) fn new(guards: &'a Guards<B>, limit: Option<&'a CallLimit>, judge: J) -> Self {
+    pub(super) fn new(gc: &'a Gc<B>, limit: Option<&'a CallLimit>, judge: J) -> Self {
         Self {
-            guards,
+            gc,
             judge,
             limit,
-            needs_verdict: guards.trust.has_verdict(),
+            needs_verdict: gc.guards.trust.has_verdict(),
             result: Ok(()),
         }
     }
@@ -43,11 +44,11 @@ where
     }
 
     async fn approved(&mut self, ids: &[u64]) -> Result<Vec<u64>, BackendError> {
-        let Guards { trust, backend, .. } = self.guards;
-        let (mut linked, mut view) = self.guards.final_views().await?;
-        if self.needs_verdict && !trust.is_verified(self.guards.boot()) {
+        let Guards { trust, backend, .. } = &*self.gc.guards;
+        let (mut linked, mut view) = self.gc.final_views().await?;
+        if self.needs_verdict && !trust.is_verified(self.gc.guards.boot()) {
             trust.renew(backend, &view.state).await?;
-            (linked, view) = self.guards.final_views().await?;
+            (linked, view) = self.gc.final_views().await?;
         }
         if let Some(reason) = trust.refusal() {
             return Err(BackendError::Unavailable(reason));
@@ -70,7 +71,7 @@ where
         match self.approved(ids).await {
             Ok(approved) => self
                 .limit
-                .is_none_or(|limit| limit.admits(self.guards.boot(), progressed))
+                .is_none_or(|limit| limit.admits(self.gc.guards.boot(), progressed))
                 .then_some(approved),
             Err(error) => {
                 self.result = Err(error);

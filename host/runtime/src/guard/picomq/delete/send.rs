@@ -9,7 +9,7 @@ use aedile_storage::DeleteOutcome;
 use super::CallLimit;
 use super::recheck::Recheck;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
-use crate::guard::{Action, Guards};
+use crate::guard::{Action, Gc};
 use crate::model::orphan::Orphan;
 use crate::model::reclaimed::Reclaimed;
 
@@ -51,7 +51,7 @@ pub(crate) fn report_progress(
     Ok(())
 }
 
-impl<B: Backend> Guards<B> {
+impl<B: Backend> Gc<B> {
     /// Deletes those of `targets` that `judge` approves in the view just before each request. The
     /// caller must have a [permit](Self::permit) for them.
     pub(crate) async fn send_deletes(
@@ -61,7 +61,7 @@ impl<B: Backend> Guards<B> {
         limit: Option<&CallLimit>,
         mut judge: impl FnMut(&State, &[ObjectId]) -> Result<Vec<ObjectId>, BackendError> + Send,
     ) -> Sent {
-        if let Err(error) = self.authority() {
+        if let Err(error) = self.guards.authority() {
             return Sent {
                 outcomes: Vec::new(),
                 end: Err(error),
@@ -77,10 +77,17 @@ impl<B: Backend> Guards<B> {
         });
         let mut outcomes = match targets {
             Targets::Marked(objects, _) | Targets::LeakedParts(objects, _) => {
-                self.backend.delete(plugin, objects, &mut check).await
+                self.guards
+                    .backend
+                    .delete(plugin, objects, &mut check)
+                    .await
             }
             Targets::Orphans(orphans) => {
-                (self.backend.delete_orphans(plugin, orphans, &mut check)).await
+                (self
+                    .guards
+                    .backend
+                    .delete_orphans(plugin, orphans, &mut check))
+                .await
             }
         };
         let mut end = check.finish();
@@ -97,7 +104,7 @@ impl<B: Backend> Guards<B> {
             .any(|(_, outcome)| *outcome == DeleteOutcome::NotSent)
         {
             // A slow store can reach the deadline even though the lease was renewed since.
-            end = self.authority().and(end);
+            end = self.guards.authority().and(end);
         }
         Sent { outcomes, end }
     }
@@ -129,7 +136,9 @@ impl<B: Backend> Guards<B> {
                 (parts as u64, Reclaimed::default())
             }
             // A plan adds up the sizes of parts itself.
-            Targets::LeakedParts(..) if self.backend.is_dry_run() => (count, Reclaimed::default()),
+            Targets::LeakedParts(..) if self.guards.backend.is_dry_run() => {
+                (count, Reclaimed::default())
+            }
             Targets::LeakedParts(_, sizes) => (count, sum(sizes)),
             Targets::Orphans(orphans) => (
                 0,

@@ -24,10 +24,12 @@ use tempfile::TempDir;
 use super::{CallLimit, Deletion};
 use crate::backend::{Backend, BackendError, Catalog, DatabaseTime, DeleteCandidate};
 use crate::control::picomq::hold;
+use crate::guard::Guards;
 use crate::guard::picomq::testing::{World, composite_bytes};
-use crate::guard::{DeferredDeletes, Guards, RetryPolicy, StoreTrust};
+use crate::guard::{Gc, StoreTrust};
 use crate::model::entropy::Entropy;
 use crate::model::lock;
+use crate::model::options::GcOptions;
 use crate::model::orphan::Orphan;
 
 /// A log in memory over a real directory, with a store that stops at a crash.
@@ -83,27 +85,27 @@ impl Bench {
         lock(&self.state).clone()
     }
 
-    fn guards(self: &Arc<Self>) -> Guards<Arc<Self>> {
-        Guards::new(
+    fn gc(self: &Arc<Self>) -> Gc<Arc<Self>> {
+        let guards = Guards::new(
             self.clone(),
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
             StoreTrust::new(true),
             Arc::new(Entropy::new(Some(1))),
-        )
+        );
+        Gc::new(guards, GcOptions::default())
     }
 
     /// Processes the first page as the cleaner does.
-    async fn page(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
-        let (done, _) = self.page_after(guards, None, chunk).await?;
+    async fn page(&self, gc: &Gc<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
+        let (done, _) = self.page_after(gc, None, chunk).await?;
         Ok(done)
     }
 
     /// Processes the whole queue as the cleaner does, continuing past undeletable pages.
-    async fn pass(&self, guards: &Guards<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
+    async fn pass(&self, gc: &Gc<Arc<Self>>, chunk: usize) -> Result<usize, BackendError> {
         let mut done = 0;
         let mut cursor = None;
         loop {
-            let (more, last) = self.page_after(guards, cursor, chunk).await?;
+            let (more, last) = self.page_after(gc, cursor, chunk).await?;
             done += more;
             if last.is_none() {
                 return Ok(done);
@@ -116,12 +118,12 @@ impl Bench {
     /// number.
     async fn page_after(
         &self,
-        guards: &Guards<Arc<Self>>,
+        gc: &Gc<Arc<Self>>,
         after: Option<u64>,
         chunk: usize,
     ) -> Result<(usize, Option<u64>), BackendError> {
         let state = self.state();
-        let hidden_marks = guards.hidden_marks(&state);
+        let hidden_marks = gc.hidden_marks(&state);
         let marks: Vec<(u64, ObjectId, Operation)> = state
             .marks_after(after)
             .filter(|&(_, id, _)| !hidden_marks(id))
@@ -143,15 +145,14 @@ impl Bench {
             .map(|&(id, _)| id)
             .collect();
         for (id, deletion) in selected.iter().zip(
-            guards
-                .delete("cleaner", &selected, &CallLimit::default())
+            gc.delete("cleaner", &selected, &CallLimit::default())
                 .await?,
         ) {
             if let Deletion::Outcome(DeleteOutcome::Deleted | DeleteOutcome::Absent) = deletion {
                 gone.push(*id);
             }
         }
-        guards.clean("cleaner", &gone).await?;
+        gc.clean("cleaner", &gone).await?;
         Ok((gone.len(), last))
     }
 }
@@ -390,9 +391,9 @@ impl Run {
     }
 
     async fn clean(&mut self, chunk: usize, fuel: i64) {
-        let guards = self.bench.guards();
+        let gc = self.bench.gc();
         self.bench.fuel.store(fuel, Ordering::Relaxed);
-        while matches!(self.bench.pass(&guards, chunk).await, Ok(done) if done > 0) {
+        while matches!(self.bench.pass(&gc, chunk).await, Ok(done) if done > 0) {
             self.check_live();
         }
         self.bench.fuel.store(i64::MAX, Ordering::Relaxed);
@@ -417,8 +418,8 @@ impl Run {
 
     /// Passes until nothing changes.
     async fn settle(&mut self) {
-        let guards = self.bench.guards();
-        while self.bench.pass(&guards, 5).await.expect("a pass") > 0 {
+        let gc = self.bench.gc();
+        while self.bench.pass(&gc, 5).await.expect("a pass") > 0 {
             self.check_live();
         }
     }

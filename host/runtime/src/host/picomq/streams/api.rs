@@ -72,7 +72,7 @@ impl<B: Backend> PluginHost<B> {
         self.tracked(async move {
             let item = match attempt.await {
                 Ok(()) => {
-                    guards.counters.commands.fetch_add(1, Ordering::Relaxed);
+                    guards.applied_commands.fetch_add(1, Ordering::Relaxed);
                     Item::Applied
                 }
                 Err(Stop::Item(item)) => item,

@@ -140,10 +140,7 @@ impl<B: Backend> PluginHost<B> {
             .count(&self.plugin, command, item.label());
         if *item == Item::Applied {
             self.advanced.store(true, Ordering::Relaxed);
-            self.guards
-                .counters
-                .commands
-                .fetch_add(1, Ordering::Relaxed);
+            self.guards.applied_commands.fetch_add(1, Ordering::Relaxed);
         }
     }
 }

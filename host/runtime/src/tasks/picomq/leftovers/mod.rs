@@ -21,9 +21,8 @@ use super::orphans::OrphanSweeper;
 use crate::backend::{Backend, BackendError, Effect, Mode};
 use crate::control::picomq::hold::Holds;
 use crate::guard::picomq::leftover::{Observed, Retained, Rules, data_object};
-use crate::guard::{Action, Guards, Item, READ_CONCURRENCY};
+use crate::guard::{Action, Gc, Item, READ_CONCURRENCY};
 use crate::model::reclaimed::Reclaimed;
-use crate::tasks::TermTasks;
 
 /// How long a call keeps starting removals, so that a low delete rate cannot time out a tick.
 const CALL_BUDGET: Duration = Duration::from_secs(4);
@@ -99,7 +98,7 @@ fn freed(entry: &Leftover) -> Reclaimed {
 
 /// One plugin call on the uploads or the versions of the store.
 pub(crate) struct Leftovers<'a, B> {
-    guards: &'a Guards<B>,
+    gc: &'a Gc<B>,
     orphans: &'a OrphanSweeper,
     kind: LeftoverKind,
     grace: Duration,
@@ -137,29 +136,28 @@ impl Removal {
 impl<'a, B: Backend> Leftovers<'a, B> {
     /// Checks that the store and the node's settings allow work on this kind.
     pub(crate) async fn open(
-        tasks: &'a TermTasks<B>,
+        gc: &'a Gc<B>,
+        orphans: &'a OrphanSweeper,
         kind: LeftoverKind,
     ) -> Result<Self, LeftoverError> {
-        let guards = &*tasks.guards;
-        guards.authority()?;
+        gc.guards.authority()?;
         let grace = match kind {
-            LeftoverKind::Upload => guards.gc.upload_grace,
+            LeftoverKind::Upload => gc.options.upload_grace,
             LeftoverKind::Version => {
-                guards
-                    .until_term_ends(guards.backend.store().require_versioning())
+                gc.guards
+                    .until_term_ends(gc.guards.backend.store().require_versioning())
                     .await??;
                 // Without the nodes' settings, a dry run reports the most that could be purged.
-                let assumed = guards.assumptions.is_configured && guards.backend.is_dry_run();
-                guards
-                    .gc
+                let assumed = gc.guards.assumptions.is_configured && gc.guards.backend.is_dry_run();
+                gc.options
                     .version_grace
                     .or(assumed.then_some(Duration::ZERO))
                     .ok_or(LeftoverError::NoGrace)?
             }
         };
         Ok(Self {
-            guards,
-            orphans: &tasks.orphans,
+            gc,
+            orphans,
             kind,
             grace,
         })
@@ -167,7 +165,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
 
     fn scope(&self) -> Scope {
         let kind = self.kind;
-        let grace = self.guards.gc.wal_version_grace;
+        let grace = self.gc.options.wal_version_grace;
         let wal = kind == LeftoverKind::Version && grace.is_some();
         Scope { kind, wal }
     }
@@ -178,10 +176,10 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         cursor: Option<&str>,
         limit: usize,
     ) -> Result<(Vec<Scanned>, Option<String>), LeftoverError> {
-        let backend = &self.guards.backend;
+        let backend = &self.gc.guards.backend;
         let cursor = cursor.map(Cursor::parse).transpose()?;
         let page = scan::page(backend.store(), self.scope(), cursor, limit);
-        let (mut found, next) = self.guards.until_term_ends(page).await??;
+        let (mut found, next) = self.gc.guards.until_term_ends(page).await??;
         found.retain(|Observed { entry, .. }| {
             !backend.is_removed(&describe(entry)) && !backend.is_removed(&describe_all(entry))
         });
@@ -211,17 +209,19 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         if candidates.is_empty() {
             return Ok(Vec::new());
         }
-        let guards = self.guards;
-        let backend = &self.guards.backend;
+        let gc = self.gc;
+        let backend = &self.gc.guards.backend;
         let view = backend.fresh().await?;
-        guards.require(Action::InspectUnmarked, &view.state).await?;
+        gc.guards
+            .require(Action::InspectUnmarked, &view.state)
+            .await?;
         self.read_marked_composites().await?;
-        let deadline = guards.boot() + CALL_BUDGET;
+        let deadline = gc.guards.boot() + CALL_BUDGET;
         let mut removal = Removal::default();
         while removal.failure.is_none() {
             let rest = &candidates[removal.answers.len()..];
             let Some(count) = self
-                .admit(rest.len(), deadline.since(guards.boot()))
+                .admit(rest.len(), deadline.since(gc.guards.boot()))
                 .await?
             else {
                 break;
@@ -233,7 +233,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                 removal.failure = Some(error);
             }
         }
-        guards.account_unmarked(plugin, removal.reclaimed).await;
+        gc.account_unmarked(plugin, removal.reclaimed).await;
         if !removal.answers.contains(&Item::Applied) {
             if let Some(error) = removal.failure {
                 return Err(error);
@@ -250,14 +250,14 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     /// Waits for the delete rate. Returns the size of the next batch, or `None` when the
     /// candidates or the time have run out.
     async fn admit(&self, remaining: usize, time: Duration) -> Result<Option<usize>, BackendError> {
-        let backend = &self.guards.backend;
+        let backend = &self.gc.guards.backend;
         let wanted = if time.is_zero() { 0 } else { remaining };
         match NonZeroUsize::new(wanted.min(READ_CONCURRENCY)) {
             Some(wanted) if !backend.is_dry_run() => {
                 let admitted = backend
                     .clock()
                     .timeout(time, backend.store().admit_removals(wanted));
-                Ok(self.guards.until_term_ends(admitted).await?.ok())
+                Ok(self.gc.guards.until_term_ends(admitted).await?.ok())
             }
             wanted => Ok(wanted.map(NonZeroUsize::get)),
         }
@@ -270,9 +270,9 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         batch: &[Candidate],
         removal: &mut Removal,
     ) -> Result<(), LeftoverError> {
-        let backend = &self.guards.backend;
+        let backend = &self.gc.guards.backend;
         let lookups = try_join_all(batch.iter().map(|candidate| self.look_up(candidate)));
-        let found = self.guards.until_term_ends(lookups).await??;
+        let found = self.gc.guards.until_term_ends(lookups).await??;
         // The store can be slow, so the view comes last: a late commit or hold still counts.
         let verdicts = self.judge_each(found, |rules, observed| -> Result<Observed, Item> {
             let observed = observed?;
@@ -312,9 +312,9 @@ impl<'a, B: Backend> Leftovers<'a, B> {
             backend.count(plugin, command_name(self.kind), answers[index].label());
             if answers[index] == Item::Applied {
                 removal.reclaimed += freed;
-                self.guards
-                    .counters
-                    .commands
+                self.gc
+                    .guards
+                    .applied_commands
                     .fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -327,7 +327,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         &self,
         (key, id): &Candidate,
     ) -> Result<Result<Observed, Item>, LeftoverError> {
-        let backend = &self.guards.backend;
+        let backend = &self.gc.guards.backend;
         if !self.scope().covers(key) {
             return Ok(Err(Item::Rejected(Retained::NotData.to_string())));
         }
@@ -350,7 +350,7 @@ impl<'a, B: Backend> Leftovers<'a, B> {
     /// Loads the links of marked composites, which keep their parts' versions.
     async fn read_marked_composites(&self) -> Result<(), BackendError> {
         if self.kind == LeftoverKind::Version {
-            self.orphans.known_composites(self.guards).await?;
+            self.orphans.known_composites(self.gc).await?;
         }
         Ok(())
     }
@@ -361,21 +361,21 @@ impl<'a, B: Backend> Leftovers<'a, B> {
         items: Vec<T>,
         judge: impl Fn(&Rules<'_>, T) -> U,
     ) -> Result<Vec<U>, BackendError> {
-        let database_time = self.guards.backend.now().await?;
+        let database_time = self.gc.guards.backend.now().await?;
         let (linked, view) = match self.kind {
-            LeftoverKind::Upload => (None, self.guards.backend.fresh().await?),
-            LeftoverKind::Version => self.guards.final_views().await?,
+            LeftoverKind::Upload => (None, self.gc.guards.backend.fresh().await?),
+            LeftoverKind::Version => self.gc.final_views().await?,
         };
-        let links = self.guards.links.lock();
+        let links = self.gc.links.lock();
         let rules = Rules {
             state: &view.state,
             links: &links,
             linked: &linked.as_ref().unwrap_or(&view).state,
             holds: &Holds::of(&view.state),
             database_time,
-            delays: self.guards.delays(),
+            delays: self.gc.delays(),
             grace: self.grace,
-            wal_grace: self.guards.gc.wal_version_grace,
+            wal_grace: self.gc.options.wal_version_grace,
         };
         Ok(items.into_iter().map(|item| judge(&rules, item)).collect())
     }

@@ -12,9 +12,7 @@ use super::{OrphanSweeper, SweepState};
 use crate::backend::{Backend, BackendError};
 use crate::guard::picomq::delete::{Sent, Targets, report_progress};
 use crate::guard::picomq::holds::{check_no_new_stream_hold, read_streams};
-use crate::guard::{
-    Action, Basis, CHUNK, Deletion, Guards, Protection, Protections, Refusal, Streams,
-};
+use crate::guard::{Action, Basis, CHUNK, Deletion, Gc, Protection, Protections, Refusal, Streams};
 use crate::model::orphan::Orphan;
 use crate::model::trash::{IndexEvidence, Recorded, Unreferenced};
 use crate::model::{elapsed, lock};
@@ -23,12 +21,12 @@ impl OrphanSweeper {
     /// Deletes orphans that the sweep found eligible. Results are in input order.
     pub(crate) async fn delete(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         ids: &[ObjectId],
     ) -> Result<Vec<Deletion>, BackendError> {
-        guards.authority()?;
-        let mut work = self.take(guards.boot())?;
+        gc.guards.authority()?;
+        let mut work = self.take(gc.guards.boot())?;
         let SweepState::Ready(ready) = &mut work.state else {
             let refusal = "no sweep for orphans has completed".to_owned();
             return Ok(vec![
@@ -58,7 +56,7 @@ impl OrphanSweeper {
         let mut end = Ok(());
         for chunk in asked.chunks(CHUNK) {
             end = self
-                .delete_orphan_chunk(guards, plugin, chunk, &mut answers)
+                .delete_orphan_chunk(gc, plugin, chunk, &mut answers)
                 .await;
             if end.is_err() {
                 break;
@@ -83,18 +81,18 @@ impl OrphanSweeper {
 
     async fn delete_orphan_chunk(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         chunk: &[ObjectId],
         answers: &mut HashMap<ObjectId, Deletion>,
     ) -> Result<(), BackendError> {
         // These checks query the store and can be slow, so they come before the final view.
-        let holds = guards.backend.fresh().await?;
-        let held = guards.holds(&holds.state);
-        let read = read_streams(guards.backend.store(), &held, chunk);
-        let streams = guards.until_term_ends(read).await?;
-        let now = guards.backend.now().await?.0;
-        let delays = guards.delays();
+        let holds = gc.guards.backend.fresh().await?;
+        let held = gc.holds(&holds.state);
+        let read = read_streams(gc.guards.backend.store(), &held, chunk);
+        let streams = gc.guards.until_term_ends(read).await?;
+        let now = gc.guards.backend.now().await?.0;
+        let delays = gc.delays();
         let object = |id, index| Unreferenced {
             age: self.age(id, now),
             now,
@@ -110,20 +108,27 @@ impl OrphanSweeper {
         let recent = (chunk.iter().copied())
             .filter(|&id| is_kept(id, Recorded::Absent, IndexEvidence::DeletedStream));
         let (recorded, unknown): (Vec<_>, Vec<_>) = recent.partition(|&id| {
-            let recorded = guards.links.lock().recorded(id, delays, now);
+            let recorded = gc.links.lock().recorded(id, delays, now);
             is_kept(id, recorded, IndexEvidence::Nothing)
         });
-        let read = possible_trash(guards.backend.store(), &holds.state, &unknown, self.grace());
-        let mut trash = guards.until_term_ends(read).await?;
+        let read = possible_trash(
+            gc.guards.backend.store(),
+            &holds.state,
+            &unknown,
+            self.grace(),
+        );
+        let mut trash = gc.guards.until_term_ends(read).await?;
         trash.extend(recorded);
-        guards.require(Action::DeleteUnmarked, &holds.state).await?;
+        gc.guards
+            .require(Action::DeleteUnmarked, &holds.state)
+            .await?;
         let mut judge = |state: &State, ids: &[ObjectId]| {
             check_no_new_stream_hold(&holds.state, state)?;
-            let links = guards.links.lock();
+            let links = gc.links.lock();
             if let Some(problem) = links.doubt(state) {
                 return Err(BackendError::Unavailable(problem));
             }
-            let held = guards.holds(state);
+            let held = gc.holds(state);
             let protections = Protections::new(state, &links, &held);
             let mut approved = Vec::with_capacity(ids.len());
             for &id in ids {
@@ -145,7 +150,7 @@ impl OrphanSweeper {
                         Refusal::Conflict(used.to_string())
                     }
                     Some(protection) => {
-                        if guards.backend.is_dry_run() {
+                        if gc.guards.backend.is_dry_run() {
                             lock(&self.spared).insert(id, protection.to_string());
                         }
                         Refusal::Retained(protection.to_string())
@@ -156,12 +161,12 @@ impl OrphanSweeper {
             Ok(approved)
         };
         // Check against a fresh view, so that a late commit protects its object.
-        let view = self.known_composites(guards).await?;
+        let view = self.known_composites(gc).await?;
         let send: Vec<Orphan> = judge(&view.state, chunk)?
             .iter()
             .filter_map(|&id| lock(&self.last).at(Stage::Eligible, id))
             .collect();
-        let sending = guards.send_deletes(plugin, Targets::Orphans(&send), None, judge);
+        let sending = gc.send_deletes(plugin, Targets::Orphans(&send), None, judge);
         let Sent { outcomes, end } = sending.await;
         for (id, outcome) in outcomes {
             let deletion = Deletion::Outcome(outcome);

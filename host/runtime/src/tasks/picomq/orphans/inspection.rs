@@ -6,7 +6,7 @@ use aedile_state::ObjectId;
 
 use crate::backend::{Backend, BackendError};
 use crate::control::picomq::uncommitted::{self, Finding, IndexVerdict};
-use crate::guard::Guards;
+use crate::guard::Gc;
 
 /// An orphan's id and size.
 pub(super) type Candidate = (ObjectId, u64);
@@ -58,7 +58,7 @@ impl Inspection {
     /// earlier sweep found `expendable` need none.
     pub(super) async fn advance(
         &mut self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         candidates: &[Candidate],
         expendable: &[Candidate],
         limit: usize,
@@ -76,10 +76,12 @@ impl Inspection {
             }
             next += 1;
         }
-        let view = guards.backend.latest();
+        let view = gc.guards.backend.latest();
         let listed: Vec<_> = batch.iter().map(|&(id, size)| (id, Some(size))).collect();
-        let read = uncommitted::inspect(guards.backend.store(), &view.state, listed);
-        for (candidate, (id, verdict)) in batch.into_iter().zip(guards.until_term_ends(read).await?)
+        let read = uncommitted::inspect(gc.guards.backend.store(), &view.state, listed);
+        for (candidate, (id, verdict)) in batch
+            .into_iter()
+            .zip(gc.guards.until_term_ends(read).await?)
         {
             match verdict {
                 IndexVerdict::Expendable => found.push(candidate),

@@ -28,7 +28,7 @@ use self::found::{Found, Stage};
 use self::inspection::{Candidate, Inspection};
 use crate::backend::{Backend, BackendError};
 use crate::control::picomq::uncommitted::Uncommitted;
-use crate::guard::{Action, CHUNK, Guards, LinkPin, OrphanOptions, READ_CONCURRENCY, known};
+use crate::guard::{Action, CHUNK, Gc, LinkPin, OrphanOptions, READ_CONCURRENCY, known};
 use crate::model::lock;
 use crate::model::orphan::Orphan;
 
@@ -196,11 +196,6 @@ impl OrphanSweeper {
         }
     }
 
-    /// The sweep's options.
-    pub(crate) fn options(&self) -> OrphanOptions {
-        self.options
-    }
-
     /// How long an object must be an orphan before it can be deleted.
     pub(crate) fn grace(&self) -> Duration {
         self.options.grace
@@ -208,8 +203,8 @@ impl OrphanSweeper {
 
     /// The grace period, or the undelete window if that is longer: an orphan may be a part whose
     /// composite is still within it.
-    pub(crate) fn delay(&self, guards: &Guards<impl Backend>) -> Duration {
-        self.options.grace.max(guards.window.length())
+    pub(crate) fn delay(&self, gc: &Gc<impl Backend>) -> Duration {
+        self.options.grace.max(gc.window.length())
     }
 
     /// What the last complete sweep of this term found.
@@ -237,22 +232,22 @@ impl OrphanSweeper {
     /// Runs the next step of the sweep. The breaker lets an `approved` number of orphans pass.
     pub(crate) async fn step(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         approved: u64,
     ) -> Result<SweepStep, BackendError> {
-        guards.authority()?;
-        let mut work = self.take(guards.boot())?;
+        gc.guards.authority()?;
+        let mut work = self.take(gc.guards.boot())?;
         if matches!(work.state, SweepState::Idle) {
-            work.state = SweepState::Listing(Box::new(self.begin(guards).await?));
+            work.state = SweepState::Listing(Box::new(self.begin(gc).await?));
         }
         if let SweepState::Listing(listing) = &mut work.state {
-            let listed = listing.cursor.is_complete() || self.list(guards, listing).await?;
+            let listed = listing.cursor.is_complete() || self.list(gc, listing).await?;
             if listed {
                 let expendable = lock(&self.expendable).clone();
                 listing
                     .inspection
-                    .advance(guards, &listing.kept, &expendable, self.bounds.indexes)
+                    .advance(gc, &listing.kept, &expendable, self.bounds.indexes)
                     .await?;
             }
             if !listed || !listing.inspection.is_complete(&listing.kept) {
@@ -266,9 +261,10 @@ impl OrphanSweeper {
             if let (Some(highest), Some((_, newest))) =
                 (listing.highest_unissued, listing.newest_unissued)
             {
-                guards.trust.set_suspects(vec![highest, newest]);
-                if let Err(error) = guards
-                    .require(Action::InspectUnmarked, &guards.backend.latest().state)
+                gc.guards.trust.set_suspects(vec![highest, newest]);
+                if let Err(error) = gc
+                    .guards
+                    .require(Action::InspectUnmarked, &gc.guards.backend.latest().state)
                     .await
                 {
                     // Once these two are gone, only a new listing shows whether there are others.
@@ -276,7 +272,7 @@ impl OrphanSweeper {
                     return Err(error);
                 }
             }
-            let ready = self.conclude(guards, plugin, listing, approved).await?;
+            let ready = self.conclude(gc, plugin, listing, approved).await?;
             work.state = SweepState::Ready(Box::new(ready));
         }
         let SweepState::Ready(ready) = &mut work.state else {
@@ -293,7 +289,7 @@ impl OrphanSweeper {
             eligible,
         };
         if portion.eligible.is_empty() {
-            let view = guards.backend.latest();
+            let view = gc.guards.backend.latest();
             let (mut commands, any_gone) = {
                 let last = lock(&self.last);
                 let gone = |id| Some(last.at(Stage::Gone, id)?.size);
@@ -303,19 +299,23 @@ impl OrphanSweeper {
                 )
             };
             if any_gone {
-                commands.extend(guards.trust.store_record(&guards.backend, &view.state));
+                commands.extend(
+                    gc.guards
+                        .trust
+                        .store_record(&gc.guards.backend, &view.state),
+                );
             }
-            self.write_ages(guards, plugin, commands).await?;
+            self.write_ages(gc, plugin, commands).await?;
             work.state = SweepState::Idle;
         }
         Ok(portion)
     }
 
     /// Verifies the store and takes the sweep's initial view.
-    async fn begin(&self, guards: &Guards<impl Backend>) -> Result<Listing, BackendError> {
-        let pin = guards.links.pin();
-        let before = self.known_composites(guards).await?;
-        guards
+    async fn begin(&self, gc: &Gc<impl Backend>) -> Result<Listing, BackendError> {
+        let pin = gc.links.pin();
+        let before = self.known_composites(gc).await?;
+        gc.guards
             .require(Action::InspectUnmarked, &before.state)
             .await?;
         Ok(Listing {
@@ -333,19 +333,19 @@ impl OrphanSweeper {
     /// Lists one step's pages. Returns whether the listing is complete.
     async fn list(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         listing: &mut Listing,
     ) -> Result<bool, BackendError> {
         let Bounds {
             page: size, pages, ..
         } = self.bounds;
         for _ in 0..pages {
-            guards.authority()?;
-            let read = listing.cursor.next(guards.backend.store(), size);
-            let page = guards.until_term_ends(read).await?.map_err(|error| {
+            gc.guards.authority()?;
+            let read = listing.cursor.next(gc.guards.backend.store(), size);
+            let page = gc.guards.until_term_ends(read).await?.map_err(|error| {
                 BackendError::Unavailable(format!("the store cannot be listed: {error}"))
             })?;
-            self.scan_page(guards, listing, &page.objects);
+            self.scan_page(gc, listing, &page.objects);
             if listing.cursor.is_complete() {
                 listing.kept.sort_unstable();
                 listing.kept.dedup_by_key(|(id, _)| *id);
@@ -359,14 +359,14 @@ impl OrphanSweeper {
         Ok(false)
     }
 
-    fn scan_page(&self, guards: &Guards<impl Backend>, listing: &mut Listing, page: &[Stored]) {
-        let links = guards.links.lock();
+    fn scan_page(&self, gc: &Gc<impl Backend>, listing: &mut Listing, page: &[Stored]) {
+        let links = gc.links.lock();
         for stored in page {
             listing.found.listed += 1;
             // Only exact data keys have an id. WAL, index, probe, module and foreign keys
             // do not.
             let id = stored.id.map(ObjectId);
-            let Some(id) = id.filter(|&id| !guards.backend.gone(id)) else {
+            let Some(id) = id.filter(|&id| !gc.guards.backend.gone(id)) else {
                 continue;
             };
             listing.found.objects += 1;
@@ -389,19 +389,19 @@ impl OrphanSweeper {
     /// period.
     async fn conclude(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         listing: &mut Listing,
         approved: u64,
     ) -> Result<Ready, BackendError> {
-        let after = self.known_composites(guards).await?;
-        let now = guards.backend.now().await?.0;
+        let after = self.known_composites(gc).await?;
+        let now = gc.guards.backend.now().await?.0;
         let mut found = listing.found.clone();
         let mut orphans = Vec::with_capacity(listing.kept.len());
         // The record explains these, so they do not suggest lost metadata.
         let mut recorded = 0;
         {
-            let links = guards.links.lock();
+            let links = gc.links.lock();
             for &(id, size) in &listing.kept {
                 // Links read since the sweep began apply to both views.
                 let is_known = known(&listing.before.state, &links, id)
@@ -416,7 +416,7 @@ impl OrphanSweeper {
                 }
             }
         }
-        let grace = self.delay(guards);
+        let grace = self.delay(gc);
         let inspection = &mut listing.inspection;
         inspection.retain(|id| orphans.binary_search_by_key(id, |orphan| orphan.id).is_ok());
         let mut aged = ages::age(&after.state, &mut orphans, inspection, now, grace);
@@ -464,13 +464,13 @@ impl OrphanSweeper {
                 "orphans have no grace period: an upload that commits late loses its data"
             );
         }
-        self.write_ages(guards, plugin, aged.commands).await?;
+        self.write_ages(gc, plugin, aged.commands).await?;
         *lock(&self.totals) = Some(found.clone());
         *lock(&self.last) = last;
         *lock(&self.expendable) = Arc::new(std::mem::take(&mut inspection.expendable));
         *lock(&self.spared) = inspection.report();
         Ok(Ready {
-            _pin: guards.links.pin(),
+            _pin: gc.links.pin(),
             found,
             waiting,
             unread: std::mem::take(&mut inspection.unread),
@@ -480,12 +480,12 @@ impl OrphanSweeper {
     /// Writes age records. A lost write can only make an orphan appear younger.
     async fn write_ages(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         commands: Vec<Command>,
     ) -> Result<(), BackendError> {
         for chunk in commands.chunks(RECORDS_PER_PROPOSAL) {
-            guards.propose(plugin, chunk.to_vec()).await?;
+            gc.guards.propose(plugin, chunk.to_vec()).await?;
         }
         Ok(())
     }
@@ -494,18 +494,18 @@ impl OrphanSweeper {
     /// composites.
     pub(crate) async fn known_composites(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
     ) -> Result<Arc<View>, BackendError> {
-        let view = guards.synced_view().await?;
-        guards.links.load_record(&guards.backend).await?;
-        if let Some(problem) = guards.links.lock().doubt(&view.state) {
+        let view = gc.synced_view().await?;
+        gc.links.load_record(&gc.guards.backend).await?;
+        if let Some(problem) = gc.links.lock().doubt(&view.state) {
             return Err(BackendError::Unavailable(problem));
         }
         let mut ids: Vec<u64> = {
             let mut plain = lock(&self.plain);
             plain.retain(|&id| view.state.mark(id).is_some());
             let absent = lock(&self.absent);
-            let links = guards.links.lock();
+            let links = gc.links.lock();
             view.state
                 .marks_after(None)
                 .map(|(_, id, _)| id)
@@ -516,8 +516,8 @@ impl OrphanSweeper {
         };
         let later = ids.len().saturating_sub(self.bounds.marks);
         ids.truncate(self.bounds.marks);
-        let read = guards.backend.store().links_many(&ids, READ_CONCURRENCY);
-        for (id, found) in guards.until_term_ends(read).await? {
+        let read = gc.guards.backend.store().links_many(&ids, READ_CONCURRENCY);
+        for (id, found) in gc.guards.until_term_ends(read).await? {
             let id = ObjectId(id);
             let unreadable = |reason: String| {
                 BackendError::Unavailable(format!(
@@ -526,10 +526,9 @@ impl OrphanSweeper {
             };
             match found {
                 Ok(found @ Composite::Links(_)) => {
-                    guards
-                        .links
+                    gc.links
                         .lock()
-                        .record(&view.state, id, found, guards.boot());
+                        .record(&view.state, id, found, gc.guards.boot());
                 }
                 Ok(Composite::Plain) => {
                     lock(&self.plain).insert(id);

@@ -11,21 +11,27 @@ use aedile_state::{Command, CommitRequest, CommitStreamObject, NOOP, ObjectId, O
 use aedile_storage::{DeleteOutcome, StorageUri, Store, StoreOptions, object_key};
 use tempfile::TempDir;
 
+use super::OrphanSweeper;
 use super::ages::noted;
 use super::{Bounds, SweepStep};
 use crate::backend::{Backend as _, BackendError, Dry};
+use crate::guard::Guards;
 use crate::guard::picomq::testing::{EPOCH, NODE, NOW, World};
-use crate::guard::{
-    DeferredDeletes, Deletion, Guards, OrphanOptions, Refusal, RetryPolicy, StoreTrust,
-};
+use crate::guard::{Deletion, Gc, OrphanOptions, Refusal, StoreTrust};
 use crate::model::entropy::Entropy;
-use crate::tasks::TermTasks;
+use crate::model::options::GcOptions;
 use crate::tests::cluster::composite;
 
 const DAY: Duration = Duration::from_secs(86_400);
 const HOUR_MS: i64 = 3_600_000;
 
 /// A catalog and a directory.
+/// What a leader has for its sweeps.
+struct Term {
+    gc: Gc<Dry>,
+    orphans: OrphanSweeper,
+}
+
 struct TestEnvironment {
     dir: TempDir,
     world: World,
@@ -67,30 +73,27 @@ impl TestEnvironment {
         ids
     }
 
-    fn term(&self, options: OrphanOptions) -> TermTasks<Dry> {
+    fn term(&self, options: OrphanOptions) -> Term {
         self.term_of(self.world.state.clone(), NOW, options, false)
     }
 
     /// A holder on this state at this time.
-    fn term_of(
-        &self,
-        state: State,
-        now: i64,
-        options: OrphanOptions,
-        confirmed: bool,
-    ) -> TermTasks<Dry> {
+    fn term_of(&self, state: State, now: i64, options: OrphanOptions, confirmed: bool) -> Term {
         let clock: SharedClock = Arc::new(SystemClock);
         let uri: StorageUri = format!("-2@file://{}", self.dir.path().display())
             .parse()
             .expect("a URI");
         let store = Store::open(&uri, StoreOptions::default(), clock.clone()).expect("a store");
+        let backend = Dry::new(View { index: 1, state }, UnixMillis(now), store, clock);
         let guards = Guards::new(
-            Dry::new(View { index: 1, state }, UnixMillis(now), store, clock),
-            Arc::new(DeferredDeletes::new(RetryPolicy::Once)),
+            backend,
             StoreTrust::new(confirmed),
             Arc::new(Entropy::new(Some(1))),
         );
-        TermTasks::new(guards, options)
+        Term {
+            gc: Gc::new(guards, GcOptions::default()),
+            orphans: OrphanSweeper::new(options),
+        }
     }
 }
 
@@ -101,12 +104,12 @@ fn at_once() -> OrphanOptions {
     }
 }
 
-async fn step(term: &TermTasks<Dry>) -> Result<SweepStep, BackendError> {
-    term.orphans.step(&term.guards, "orphans", 0).await
+async fn step(term: &Term) -> Result<SweepStep, BackendError> {
+    term.orphans.step(&term.gc, "orphans", 0).await
 }
 
 /// Sweep until it is complete.
-async fn sweep(term: &TermTasks<Dry>) -> SweepStep {
+async fn sweep(term: &Term) -> SweepStep {
     for _ in 0..100 {
         let portion = step(term).await.expect("a portion");
         if portion.complete {
@@ -117,7 +120,7 @@ async fn sweep(term: &TermTasks<Dry>) -> SweepStep {
     panic!("the sweep never ends");
 }
 
-async fn refused(term: &TermTasks<Dry>) -> String {
+async fn refused(term: &Term) -> String {
     match step(term).await {
         Err(BackendError::Unavailable(text)) => text,
         other => panic!("a refusal, not {other:?}"),
@@ -125,9 +128,9 @@ async fn refused(term: &TermTasks<Dry>) -> String {
 }
 
 /// Deletes the orphans and returns the results.
-async fn delete(term: &TermTasks<Dry>, ids: &[ObjectId]) -> Vec<Deletion> {
+async fn delete(term: &Term, ids: &[ObjectId]) -> Vec<Deletion> {
     term.orphans
-        .delete(&term.guards, "orphans", ids)
+        .delete(&term.gc, "orphans", ids)
         .await
         .expect("answers")
 }
@@ -164,8 +167,9 @@ fn commit(state: &State, world: &World, id: ObjectId) -> Command {
 }
 
 /// Applies commands while the sweep is in progress.
-async fn meanwhile(term: &TermTasks<Dry>, commands: Vec<Command>) {
-    term.guards
+async fn meanwhile(term: &Term, commands: Vec<Command>) {
+    term.gc
+        .guards
         .backend
         .propose("node", commands)
         .await
@@ -180,13 +184,13 @@ async fn infino_549_a_commit_after_the_sweep_saves_its_object() {
     let ids = env.abandoned(3);
     let term = env.term(at_once());
     assert_eq!(sweep(&term).await.eligible, [ids[2], ids[1], ids[0]]);
-    let late = commit(&term.guards.backend.latest().state, &env.world, ids[1]);
+    let late = commit(&term.gc.guards.backend.latest().state, &env.world, ids[1]);
     meanwhile(&term, vec![late]).await;
     let answers = delete(&term, &ids).await;
     assert_eq!(answers[0], Deletion::Outcome(DeleteOutcome::Deleted));
     assert!(conflict(&answers[1]).contains("live"));
     assert_eq!(answers[2], Deletion::Outcome(DeleteOutcome::Deleted));
-    let planned = term.guards.backend.take_effects().deletes;
+    let planned = term.gc.guards.backend.take_effects().deletes;
     let planned: Vec<u64> = planned.iter().map(|delete| delete.id).collect();
     assert_eq!(planned, [ids[0].0, ids[2].0]);
 }
@@ -203,11 +207,11 @@ async fn what_is_committed_or_uploaded_while_keys_are_listed_is_no_orphan() {
     };
     // One commits late; another is reserved and uploaded and its reservation is
     // lost, all behind the view that the sweep began with.
-    let new = term.guards.backend.latest().state.next_object_id();
+    let new = term.gc.guards.backend.latest().state.next_object_id();
     env.put_all(&[new]);
     let first = step(&term).await.expect("a portion");
     assert!(!first.complete && first.advanced);
-    let late = commit(&term.guards.backend.latest().state, &env.world, ids[3]);
+    let late = commit(&term.gc.guards.backend.latest().state, &env.world, ids[3]);
     let prepare = Command::PrepareObject {
         node: NODE,
         node_epoch: EPOCH,
@@ -429,10 +433,10 @@ async fn slatedb_204_an_orphan_waits_for_the_grace_and_a_new_holder_goes_on_coun
             let gone = Deletion::Outcome(DeleteOutcome::Deleted);
             assert!(answers.iter().all(|answer| *answer == gone));
             // The sweep's final call removes their age records.
-            assert!(!noted(&term.guards.backend.latest().state).is_empty());
+            assert!(!noted(&term.gc.guards.backend.latest().state).is_empty());
             sweep(&term).await;
         }
-        state = term.guards.backend.latest().state.clone();
+        state = term.gc.guards.backend.latest().state.clone();
     }
     assert_eq!(given, 2);
     assert!(noted(&state).is_empty());
@@ -446,14 +450,14 @@ async fn juicefs_2989_a_crash_after_the_bytes_leaves_no_note_for_ever() {
     let ids = env.abandoned(2);
     let term = env.term(OrphanOptions::default());
     sweep(&term).await;
-    let state = term.guards.backend.latest().state.clone();
+    let state = term.gc.guards.backend.latest().state.clone();
     assert!(!noted(&state).is_empty());
     for id in ids {
         std::fs::remove_file(env.dir.path().join(object_key(id.0))).expect("it was there");
     }
     let successor = env.term_of(state, NOW, OrphanOptions::default(), false);
     sweep(&successor).await;
-    assert!(noted(&successor.guards.backend.latest().state).is_empty());
+    assert!(noted(&successor.gc.guards.backend.latest().state).is_empty());
 }
 
 // ravel#528, ravel#1777: a catalog that has lost records condemns everything.
@@ -525,11 +529,11 @@ async fn an_idle_sweep_is_abandoned() {
     env.abandoned(1);
     let term = env.term(at_once());
     assert_eq!(sweep(&term).await.eligible.len(), 1);
-    let now = term.guards.boot();
+    let now = term.gc.guards.boot();
     for (hours, is_pinned) in [(0, true), (5, true), (7, false)] {
         term.orphans
             .abandon_if_idle(now + Duration::from_hours(hours));
-        assert_eq!(term.guards.links.is_pinned(), is_pinned);
+        assert_eq!(term.gc.links.is_pinned(), is_pinned);
     }
 }
 
@@ -556,8 +560,8 @@ async fn a_held_composite_without_a_mark_protects_its_parts() {
     // If it cannot be read, any older object may be a part.
     let term = env.term(at_once());
     let damaged = aedile_storage::Composite::Unreadable("damaged".to_owned());
-    let now = term.guards.boot();
-    term.guards
+    let now = term.gc.guards.boot();
+    term.gc
         .links
         .lock()
         .record(&env.world.state, held, damaged, now);
@@ -584,7 +588,7 @@ async fn an_approval_covers_one_sweep_of_at_most_that_many_orphans() {
         ..at_once()
     });
     let eligible = async |approved| {
-        let step = term.orphans.step(&term.guards, "orphans", approved).await;
+        let step = term.orphans.step(&term.gc, "orphans", approved).await;
         step.expect("a step").eligible.len()
     };
     assert_eq!(

@@ -23,7 +23,7 @@ use self::streams::{drop_trash, learn_stream};
 use self::writer::Writer;
 use crate::backend::{Backend, BackendError, DeleteCandidate};
 use crate::guard::picomq::delete::{Sent, Targets, report_progress};
-use crate::guard::{Action, CHUNK, Deletion, Guards, Protection, READ_CONCURRENCY};
+use crate::guard::{Action, CHUNK, Deletion, Gc, Protection, READ_CONCURRENCY};
 use crate::model::lock;
 
 /// The composites that one step reads, so that a new leader's first ticks stay short.
@@ -91,39 +91,37 @@ impl LeakedParts {
     /// Brings the record up to date, and deletes some parts that are due.
     pub(crate) async fn step(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
     ) -> Result<ReclaimStep, BackendError> {
         let mut step = ReclaimStep::default();
-        let backend = &guards.backend;
-        guards.links.load_record(backend).await?;
+        let backend = &gc.guards.backend;
+        gc.links.load_record(backend).await?;
         let view = backend.latest();
-        let mut missing = guards.links.lock().missing(&view.state, guards.boot());
+        let mut missing = gc.links.lock().missing(&view.state, gc.guards.boot());
         if missing.len() > READS_PER_STEP {
             missing.truncate(READS_PER_STEP);
-            guards.links.load(backend, &view.state, &missing).await?;
+            gc.links.load(backend, &view.state, &missing).await?;
             step.more = true;
             return Ok(step);
         }
-        let view = guards.synced_view().await?;
+        let view = gc.synced_view().await?;
         let state = &view.state;
         let marks = state.marks_after(None).map(|(_, id, _)| id);
-        guards
-            .learn_marked(state, marks.take(MARKS_PER_STEP))
-            .await?;
-        guards.links.marked.record(state, &mut guards.links.lock());
-        let any_destroyed = lock(&self.queue).record(state, &mut guards.links.lock());
+        gc.learn_marked(state, marks.take(MARKS_PER_STEP)).await?;
+        gc.links.marked.record(state, &mut gc.links.lock());
+        let any_destroyed = lock(&self.queue).record(state, &mut gc.links.lock());
         if any_destroyed {
             let now = backend.now().await?.0;
-            lock(&self.queue).settle(state, &mut guards.links.lock(), now);
-            self.reclaim(guards, plugin, state, now, &mut step).await?;
-            lock(&self.queue).settle(state, &mut guards.links.lock(), now);
+            lock(&self.queue).settle(state, &mut gc.links.lock(), now);
+            self.reclaim(gc, plugin, state, now, &mut step).await?;
+            lock(&self.queue).settle(state, &mut gc.links.lock(), now);
         }
-        self.writer.save(guards).await?;
-        self.writer.report_rebuild(guards).await;
+        self.writer.save(gc).await?;
+        self.writer.report_rebuild(gc).await;
         step.waiting = lock(&self.queue).waiting();
         // Parts that were not even retried have since been held.
-        let is_over = |at| step.waiting == 0 || guards.boot().since(at) > 2 * RETRY_DELAY;
+        let is_over = |at| step.waiting == 0 || gc.guards.boot().since(at) > 2 * RETRY_DELAY;
         lock(&self.blocked).take_if(|(at, _)| is_over(*at));
         Ok(step)
     }
@@ -131,33 +129,36 @@ impl LeakedParts {
     /// Deletes the next parts that are due at database time `now`.
     async fn reclaim(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         state: &State,
         now: i64,
         step: &mut ReclaimStep,
     ) -> Result<(), BackendError> {
-        let mut due = self.due(guards, state, now, step);
+        let mut due = self.due(gc, state, now, step);
         if Action::DeleteUnmarked.check_dialect(state).is_err() {
-            drop_trash(guards, state, now, &mut due).await?;
+            drop_trash(gc, state, now, &mut due).await?;
         }
         if !due.is_empty() {
             // A crash while they are deleted must not lose the rest.
-            self.writer.save(guards).await?;
-            match self.check_cluster(guards, state).await? {
+            self.writer.save(gc).await?;
+            match self.check_cluster(gc, state).await? {
                 Ok(()) => {
-                    let parts = self.inspect(guards, &due, now, step).await?;
-                    self.delete(guards, plugin, &parts, now, step).await?;
+                    let parts = self.inspect(gc, &due, now, step).await?;
+                    self.delete(gc, plugin, &parts, now, step).await?;
                     let mut queue = lock(&self.queue);
                     for &part in &due {
-                        queue.postpone(part, guards.boot() + RETRY_DELAY);
+                        queue.postpone(part, gc.guards.boot() + RETRY_DELAY);
                     }
                 }
                 Err(reason) => (step.problem, step.more) = (Some(reason), false),
             }
         }
         if !due.is_empty() || step.problem.is_some() {
-            let blocked = step.problem.clone().map(|reason| (guards.boot(), reason));
+            let blocked = step
+                .problem
+                .clone()
+                .map(|reason| (gc.guards.boot(), reason));
             let before = std::mem::replace(&mut *lock(&self.blocked), blocked);
             if let (None, Some(reason)) = (before, &step.problem) {
                 tracing::warn!("{PARTS_BLOCKED}: {reason}");
@@ -169,16 +170,16 @@ impl LeakedParts {
     /// The next parts that nothing protects.
     fn due(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         state: &State,
         now: i64,
         step: &mut ReclaimStep,
     ) -> Vec<Part> {
-        let holds = guards.holds(state);
+        let holds = gc.holds(state);
         let mut queue = lock(&self.queue);
-        let links = guards.links.lock();
-        let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
-        let (mut due, more) = queue.due(guards.boot(), |id| judge.may_be_due(id), CHUNK);
+        let links = gc.links.lock();
+        let judge = Judge::new(state, &links, &holds, (now, gc.delays()));
+        let (mut due, more) = queue.due(gc.guards.boot(), |id| judge.may_be_due(id), CHUNK);
         step.more = more;
         due.retain(|&part| {
             let verdict = judge.before_reading(part);
@@ -199,10 +200,10 @@ impl LeakedParts {
     /// The inner error says why no part may be deleted now.
     async fn check_cluster(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         state: &State,
     ) -> Result<Result<(), String>, BackendError> {
-        match guards.require(Action::DeleteUnmarked, state).await {
+        match gc.guards.require(Action::DeleteUnmarked, state).await {
             Ok(()) => Ok(Ok(())),
             Err(BackendError::Unavailable(reason)) => Ok(Err(reason)),
             Err(lost) => Err(lost),
@@ -212,19 +213,19 @@ impl LeakedParts {
     /// Reads the parts' sizes and indexes, and returns those that can be deleted.
     async fn inspect(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         due: &[Part],
         now: i64,
         step: &mut ReclaimStep,
     ) -> Result<BTreeMap<ObjectId, Inspected>, BackendError> {
-        let store = guards.backend.store();
+        let store = gc.guards.backend.store();
         let due: BTreeMap<u64, Part> = due.iter().map(|&part| (part.id.0, part)).collect();
         let ids: Vec<u64> = due.keys().copied().collect();
         let mut sized = Vec::new();
         let heads = store.head_many(&ids, READ_CONCURRENCY);
-        for (id, found) in guards.until_term_ends(heads).await? {
+        for (id, found) in gc.guards.until_term_ends(heads).await? {
             match found {
-                Ok(Some(stored)) if !guards.backend.gone(ObjectId(id)) => {
+                Ok(Some(stored)) if !gc.guards.backend.gone(ObjectId(id)) => {
                     sized.push((id, Some(stored.size)));
                 }
                 Ok(_) => lock(&self.queue).remove(due[&id]),
@@ -232,12 +233,12 @@ impl LeakedParts {
             }
         }
         let indexes = store.indexes(&sized, READ_CONCURRENCY);
-        let indexes = guards.until_term_ends(indexes).await?;
+        let indexes = gc.guards.until_term_ends(indexes).await?;
 
-        let view = guards.backend.latest();
-        let holds = guards.holds(&view.state);
+        let view = gc.guards.backend.latest();
+        let holds = gc.holds(&view.state);
         let mut queue = lock(&self.queue);
-        let mut links = guards.links.lock();
+        let mut links = gc.links.lock();
         let mut parts = BTreeMap::new();
         for ((id, index), (_, size)) in indexes.into_iter().zip(sized) {
             let part = due[&id];
@@ -251,7 +252,7 @@ impl LeakedParts {
                 }
             };
             learn_stream(&mut links, part.composite, &blocks);
-            let judge = Judge::new(&view.state, &links, &holds, (now, guards.delays()));
+            let judge = Judge::new(&view.state, &links, &holds, (now, gc.delays()));
             match judge.with_index(part, &blocks) {
                 LeakVerdict::Delete => {
                     drop(parts.insert(part.id, Inspected { part, size, blocks }))
@@ -265,7 +266,7 @@ impl LeakedParts {
 
     async fn delete(
         &self,
-        guards: &Guards<impl Backend>,
+        gc: &Gc<impl Backend>,
         plugin: &str,
         parts: &BTreeMap<ObjectId, Inspected>,
         now: i64,
@@ -282,9 +283,9 @@ impl LeakedParts {
         let candidates: Vec<_> = parts.values().map(candidate).collect();
         let sizes = parts.iter().map(|(&id, found)| (id, found.size)).collect();
         let judge = |state: &State, ids: &[ObjectId]| {
-            let holds = guards.holds(state);
-            let links = guards.links.lock();
-            let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
+            let holds = gc.holds(state);
+            let links = gc.links.lock();
+            let judge = Judge::new(state, &links, &holds, (now, gc.delays()));
             let is_deletable = |id: &ObjectId| {
                 let verdict = parts
                     .get(id)
@@ -294,7 +295,7 @@ impl LeakedParts {
             Ok(ids.iter().copied().filter(is_deletable).collect())
         };
         let targets = Targets::LeakedParts(&candidates, &sizes);
-        let Sent { outcomes, end } = guards.send_deletes(plugin, targets, None, judge).await;
+        let Sent { outcomes, end } = gc.send_deletes(plugin, targets, None, judge).await;
         for (id, outcome) in outcomes {
             let Some(&Inspected { part, size, .. }) = parts.get(&id) else {
                 continue;

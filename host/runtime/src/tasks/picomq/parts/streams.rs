@@ -8,7 +8,7 @@ use aedile_storage::ObjectIndex;
 use super::judge::{Blocks, Judge};
 use super::queue::Part;
 use crate::backend::{Backend, BackendError};
-use crate::guard::{Action, Guards, LinkIndex, READ_CONCURRENCY};
+use crate::guard::{Action, Gc, LinkIndex, READ_CONCURRENCY};
 
 /// Records a composite's stream from the index of one of its parts, unless it is known.
 pub(super) fn learn_stream(links: &mut LinkIndex, composite: ObjectId, blocks: &Blocks) {
@@ -21,7 +21,7 @@ pub(super) fn learn_stream(links: &mut LinkIndex, composite: ObjectId, blocks: &
 /// Removes the parts that seemed due only because their stream was unknown. While nothing may be
 /// deleted, they would otherwise be reported as blocked.
 pub(super) async fn drop_trash(
-    guards: &Guards<impl Backend>,
+    gc: &Gc<impl Backend>,
     state: &State,
     now: i64,
     due: &mut Vec<Part>,
@@ -29,12 +29,13 @@ pub(super) async fn drop_trash(
     let mut samples = due.clone();
     samples.dedup_by_key(|part| part.composite);
     samples.retain(|part| {
-        let entry = guards.links.lock().composites.get(part.composite);
+        let entry = gc.links.lock().composites.get(part.composite);
         entry.is_some_and(|entry| entry.stream.is_none())
     });
     // Another cluster's object would give a wrong stream.
     if samples.is_empty()
-        || guards
+        || gc
+            .guards
             .require(Action::InspectUnmarked, state)
             .await
             .is_err()
@@ -46,17 +47,17 @@ pub(super) async fn drop_trash(
         .map(|part| (part.id.0, part.composite))
         .collect();
     let ids: Vec<_> = composites.keys().map(|&id| (id, None)).collect();
-    let indexes = guards.backend.store().indexes(&ids, READ_CONCURRENCY);
-    let indexes = guards.until_term_ends(indexes).await?;
+    let indexes = gc.guards.backend.store().indexes(&ids, READ_CONCURRENCY);
+    let indexes = gc.guards.until_term_ends(indexes).await?;
 
-    let holds = guards.holds(state);
-    let mut links = guards.links.lock();
+    let holds = gc.holds(state);
+    let mut links = gc.links.lock();
     for (id, index) in indexes {
         if let Ok(ObjectIndex::LastBlocks(blocks)) = index {
             learn_stream(&mut links, composites[&id], &blocks);
         }
     }
-    let judge = Judge::new(state, &links, &holds, (now, guards.delays()));
+    let judge = Judge::new(state, &links, &holds, (now, gc.delays()));
     due.retain(|part| judge.may_be_due(part.composite));
     Ok(())
 }

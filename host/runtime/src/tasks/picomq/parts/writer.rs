@@ -9,7 +9,7 @@ use aedile_storage::{ARCHIVE_PREFIX, FileKey};
 use crate::backend::{Backend, BackendError};
 use crate::guard::picomq::composites::file;
 use crate::guard::picomq::composites::manifest::{self, FOLDER, Kind, Manifest};
-use crate::guard::{Action, Guards, Permit};
+use crate::guard::{Action, Gc, Permit};
 use crate::model::entropy::nonce;
 use crate::model::{elapsed, lock};
 
@@ -66,13 +66,13 @@ impl Writer {
     }
 
     /// Warns once in each term that follows a loss of entries closely.
-    pub(super) async fn report_rebuild(&self, guards: &Guards<impl Backend>) {
-        let rebuilt_at = guards.links.lock().composites.manifest().rebuilt_at();
+    pub(super) async fn report_rebuild(&self, gc: &Gc<impl Backend>) {
+        let rebuilt_at = gc.links.lock().composites.manifest().rebuilt_at();
         if rebuilt_at == lock(&self.0).old_rebuild {
             return;
         }
         if let Some(at) = rebuilt_at
-            && let Ok(now) = guards.backend.now().await
+            && let Ok(now) = gc.guards.backend.now().await
         {
             let is_recent = elapsed(at, now.0) < REBUILD_NOTICE;
             let mut progress = lock(&self.0);
@@ -86,18 +86,18 @@ impl Writer {
     }
 
     /// Stores what has changed. A failure is logged, and does not stop deletion.
-    pub(super) async fn save(&self, guards: &Guards<impl Backend>) -> Result<(), BackendError> {
-        let is_recent = |(at, _): &(_, _)| guards.boot().since(*at) < RETRY_DELAY;
+    pub(super) async fn save(&self, gc: &Gc<impl Backend>) -> Result<(), BackendError> {
+        let is_recent = |(at, _): &(_, _)| gc.guards.boot().since(*at) < RETRY_DELAY;
         let is_paused = lock(&self.0).failure.as_ref().is_some_and(is_recent);
-        if is_paused || guards.backend.is_dry_run() {
+        if is_paused || gc.guards.backend.is_dry_run() {
             return Ok(());
         }
-        self.verify(guards).await?;
+        self.verify(gc).await?;
         let needs_base = lock(&self.0).needs_base;
-        if !needs_base && !is_changed(guards) {
+        if !needs_base && !is_changed(gc) {
             return Ok(());
         }
-        let result = Box::pin(write(guards, needs_base)).await;
+        let result = Box::pin(write(gc, needs_base)).await;
         let mut progress = lock(&self.0);
         match result {
             Ok(()) => {
@@ -108,7 +108,7 @@ impl Writer {
                 if progress.failure.is_none() {
                     tracing::warn!(%reason, "failed to update the record of composites");
                 }
-                progress.failure = Some((guards.boot(), reason));
+                progress.failure = Some((gc.guards.boot(), reason));
             }
             Err(lost) => return Err(lost),
         }
@@ -117,19 +117,19 @@ impl Writer {
 
     /// Reads the files back in turn, so that damage is repaired while this term still knows what
     /// they held.
-    async fn verify(&self, guards: &Guards<impl Backend>) -> Result<(), BackendError> {
+    async fn verify(&self, gc: &Gc<impl Backend>) -> Result<(), BackendError> {
         let turn = {
             let mut progress = lock(&self.0);
-            let now = guards.boot();
+            let now = gc.guards.boot();
             if now.since(*progress.verified_at.get_or_insert(now)) < VERIFY_INTERVAL {
                 return Ok(());
             }
             (progress.verified_at, progress.verified) = (Some(now), progress.verified + 1);
             progress.verified
         };
-        let manifest = guards.links.lock().composites.manifest().clone();
-        let damage = Box::pin(manifest.damage(guards.backend.store(), turn));
-        if let Some(reason) = guards.until_term_ends(damage).await?
+        let manifest = gc.links.lock().composites.manifest().clone();
+        let damage = Box::pin(manifest.damage(gc.guards.backend.store(), turn));
+        if let Some(reason) = gc.guards.until_term_ends(damage).await?
             && !std::mem::replace(&mut lock(&self.0).needs_base, true)
         {
             tracing::warn!("rewriting the record of composites: {reason}");
@@ -138,31 +138,32 @@ impl Writer {
     }
 }
 
-fn is_changed(guards: &Guards<impl Backend>) -> bool {
-    let record = &guards.links.lock().composites;
+fn is_changed(gc: &Gc<impl Backend>) -> bool {
+    let record = &gc.links.lock().composites;
     let delays = record.manifest().delays();
     record.is_damaged()
         || record.has_unsaved()
-        || delays.is_some_and(|delays| delays != guards.delays())
+        || delays.is_some_and(|delays| delays != gc.delays())
 }
 
-async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), BackendError> {
-    let backend = &guards.backend;
+async fn write(gc: &Gc<impl Backend>, needs_base: bool) -> Result<(), BackendError> {
+    let backend = &gc.guards.backend;
     let view = backend.latest();
-    if let Permit::Refused(reason) = guards
+    if let Permit::Refused(reason) = gc
+        .guards
         .permit(Action::WriteOwnFiles, &view.state, &[])
         .await?
     {
         return Err(unavailable(reason));
     }
-    let is_damaged = guards.links.lock().composites.is_damaged();
+    let is_damaged = gc.links.lock().composites.is_damaged();
     let rebuilt_at = if is_damaged {
         Some(backend.now().await?.0)
     } else {
         None
     };
     let (before, changes, kind, bytes) = {
-        let links = guards.links.lock();
+        let links = gc.links.lock();
         let record = &links.composites;
         let before = record.manifest().clone();
         let kind = if needs_base || is_damaged {
@@ -175,13 +176,13 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
         (before, record.unsaved(), kind, file::encode(&entries))
     };
     let nonce = nonce(backend.clock());
-    let file = before.next_file(kind, &bytes, nonce, guards.delays(), rebuilt_at);
+    let file = before.next_file(kind, &bytes, nonce, gc.delays(), rebuilt_at);
     let key = FileKey::archive(&file.name()).map_err(unavailable)?;
     let gate = || backend.authority();
     let put = backend.store().put_file(&key, bytes.into(), &gate);
-    guards.until_term_ends(put).await?.map_err(unavailable)?;
+    gc.guards.until_term_ends(put).await?.map_err(unavailable)?;
 
-    guards.propose(PROPOSER, vec![file.commit()]).await?;
+    gc.guards.propose(PROPOSER, vec![file.commit()]).await?;
     let view = backend.fresh().await?;
     let stored = Manifest::of(&view.state);
     if !stored.contains(&file) {
@@ -195,28 +196,33 @@ async fn write(guards: &Guards<impl Backend>, needs_base: bool) -> Result<(), Ba
     let mut after = before.clone();
     after.push(file);
     let replaced = after.delete_replaced(&view.state);
-    guards.links.lock().composites.saved(kind, &changes, after);
+    gc.links.lock().composites.saved(kind, &changes, after);
     if !replaced.is_empty() {
-        guards.propose(PROPOSER, replaced).await?;
+        gc.guards.propose(PROPOSER, replaced).await?;
         // The files of the previous manifest stay, for commands and backups that still have it.
-        prune(guards, before.first_number()).await?;
+        prune(gc, before.first_number()).await?;
     }
     Ok(())
 }
 
 /// Deletes the files with numbers below `first`, including those of interrupted writes.
-async fn prune(guards: &Guards<impl Backend>, first: u64) -> Result<(), BackendError> {
-    let store = guards.backend.store();
-    let gate = || guards.backend.authority();
+async fn prune(gc: &Gc<impl Backend>, first: u64) -> Result<(), BackendError> {
+    let store = gc.guards.backend.store();
+    let gate = || gc.guards.backend.authority();
     let prefix = format!("{ARCHIVE_PREFIX}{FOLDER}");
-    let listed = guards.until_term_ends(store.list(&prefix, None, PRUNE_FILES));
+    let listed = gc
+        .guards
+        .until_term_ends(store.list(&prefix, None, PRUNE_FILES));
     for stored in listed.await?.map_err(unavailable)? {
         let name = stored.key.strip_prefix(ARCHIVE_PREFIX).unwrap_or_default();
         if manifest::number_of(name).is_some_and(|number| number < first)
             && let Ok(key) = FileKey::archive(name)
         {
             let delete = store.delete_file(&key, &gate);
-            guards.until_term_ends(delete).await?.map_err(unavailable)?;
+            gc.guards
+                .until_term_ends(delete)
+                .await?
+                .map_err(unavailable)?;
         }
     }
     Ok(())

@@ -46,7 +46,7 @@ async fn garbage_is_deleted_and_parts_are_kept_while_composites_outpace_their_re
     }
     bench.put(deep, &composite_bytes(&deep_parts));
     bench.put(composite, &composite_bytes(&parts));
-    let guards = bench.guards();
+    let gc = bench.gc();
     let linked = parts[0];
     *lock(&bench.compactor.0) = Some(Chain {
         world,
@@ -56,19 +56,19 @@ async fn garbage_is_deleted_and_parts_are_kept_while_composites_outpace_their_re
 
     let ids = [&garbage[..], &[deep, linked]].concat();
     let limit = CallLimit::default();
-    let results = guards.delete("cleaner", &ids, &limit).await.unwrap();
+    let results = gc.delete("cleaner", &ids, &limit).await.unwrap();
     let gone: Vec<bool> = results.iter().map(Deletion::is_gone).collect();
     assert_eq!(gone, [true, true, true, true, false], "{results:?}");
     assert!(!deep_parts.iter().any(|&id| bench.has(id)));
 
     // In the newest view, only an unread composite links the object.
-    let mut check = Recheck::new(&guards, None, |state: &State, ids: &[ObjectId]| {
-        Ok(guards.filter_deletable(state, ids, &mut Default::default()))
+    let mut check = Recheck::new(&gc, None, |state: &State, ids: &[ObjectId]| {
+        Ok(gc.filter_deletable(state, ids, &mut Default::default()))
     });
     assert_eq!(check.approve(&[linked.0], false).await, Some(Vec::new()));
     let newest = bench.state();
     assert_eq!(
-        guards.filter_deletable(&newest, &[linked], &mut Default::default()),
+        gc.filter_deletable(&newest, &[linked], &mut Default::default()),
         [linked]
     );
 }

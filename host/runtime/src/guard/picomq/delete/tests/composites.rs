@@ -60,9 +60,9 @@ async fn a_shared_part_waits_for_the_last_that_takes_it() {
     run.bench.put(second, &composite_bytes(&parts[1..]));
     // The second composite cannot be deleted yet, so the shared part must stay.
     lock(&run.bench.denied).insert(second);
-    let guards = run.bench.guards();
+    let gc = run.bench.gc();
     // The three marks of the parts, and the first composite's.
-    run.bench.page(&guards, 4).await.expect("a page");
+    run.bench.page(&gc, 4).await.expect("a page");
     assert!(!run.bench.has(first) && !run.bench.has(parts[0]));
     assert!(
         run.bench.has(parts[1]) && run.bench.has(parts[2]),
@@ -107,17 +107,17 @@ async fn a_composite_with_a_held_part_stays_whole_and_is_no_failure() {
         let value = Vec::new();
         drop(world.apply(Command::PutKv { key, value }));
     });
-    let guards = run.bench.guards();
-    while run.bench.pass(&guards, 5).await.expect("a pass") > 0 {}
+    let gc = run.bench.gc();
+    while run.bench.pass(&gc, 5).await.expect("a pass") > 0 {}
     assert!(run.bench.has(composite) && parts.iter().all(|&part| run.bench.has(part)));
     assert!(!run.bench.has(other));
-    let held: Vec<ObjectId> = guards
+    let held: Vec<ObjectId> = gc
         .held(&run.bench.state())
         .into_iter()
         .map(|(id, ..)| id)
         .collect();
     assert_eq!(held, [composite]);
-    assert!(guards.deferred.list().is_empty(), "it was set aside");
+    assert!(gc.deferred.list().is_empty(), "it was set aside");
     run.release();
     run.settle().await;
     assert!(!run.bench.has(composite) && parts.iter().all(|&part| !run.bench.has(part)));
@@ -160,21 +160,19 @@ async fn a_failed_read_of_a_held_composite_does_not_expose_its_parts() {
     let value = Vec::new();
     run.write(|world| drop(world.apply(Command::PutKv { key, value })));
 
-    let guards = run.bench.guards();
-    let now = guards.boot();
-    guards
-        .links
+    let gc = run.bench.gc();
+    let now = gc.guards.boot();
+    gc.links
         .lock()
         .failed(&run.bench.state(), held, "timed out".to_owned(), now);
-    assert!(!guards.links.lock().needs_read(held, now));
+    assert!(!gc.links.lock().needs_read(held, now));
     assert!(
-        guards
-            .links
+        gc.links
             .lock()
             .needs_read(held, now + Duration::from_secs(30))
     );
 
-    let results = guards
+    let results = gc
         .delete("cleaner", &[composite, parts[0]], &CallLimit::default())
         .await
         .expect("results");

@@ -37,7 +37,7 @@ impl TestEnvironment {
     async fn sweep_once(&mut self) -> Vec<ObjectId> {
         let term = self.term(at_once());
         let mut eligible = sweep(&term).await.eligible;
-        self.world.state = term.guards.backend.latest().state.clone();
+        self.world.state = term.gc.guards.backend.latest().state.clone();
         eligible.sort();
         eligible
     }
@@ -96,7 +96,7 @@ async fn a_new_leader_reads_an_orphan_again_only_if_it_was_replaced() {
     let orphan = env.orphan(&upload(env.world.stream, 0, 30));
     let first = env.term(OrphanOptions::default());
     sweep(&first).await;
-    env.world.state = first.guards.backend.latest().state.clone();
+    env.world.state = first.gc.guards.backend.latest().state.clone();
 
     // A sweep that may read one index per call needs a call for each that it reads.
     let others = env.abandoned(1);
@@ -184,6 +184,6 @@ async fn an_orphan_of_a_deleted_stream_stays_for_a_day_despite_a_short_grace() {
         let deletion = delete(&term, &[part]).await.remove(0);
         let is_deleted = matches!(deletion, Deletion::Outcome(DeleteOutcome::Deleted));
         assert_eq!(is_deleted, hour == 24, "hour {hour}: {deletion:?}");
-        state = term.guards.backend.latest().state.clone();
+        state = term.gc.guards.backend.latest().state.clone();
     }
 }
