@@ -37,7 +37,8 @@ pub fn record() -> io::Result<()> {
         ("lease", "the protocol of aedile-lease"),
         ("storage", "aedile-storage"),
         ("log", "aedile-log"),
-        ("runtime", "the delete guard of aedile-runtime"),
+        ("guard", "the checks of aedile-guard"),
+        ("picomq", "the delete guards of aedile-picomq"),
     ] {
         let folder = format!("target/mutants/{part}");
         // Written once the first run has tried every mutant.

@@ -1,9 +1,9 @@
 //! Keeps credentials and the values of rows from a client without the admin token.
 
+use aedile_app_db::{has_quotation, without_quotations};
 use aedile_engine::credentials::{MASK, mask_report, masked_text};
 use aedile_engine::rewrite_strings;
 use aedile_ops::runs::RequestedRun;
-use aedile_runtime::{has_quotation, without_quotations};
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};

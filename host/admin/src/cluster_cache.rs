@@ -4,10 +4,8 @@
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
+use aedile_control::{Heartbeats, LeaseStatus, Status};
 use aedile_log::{NodeRecord, RunRecord};
-use aedile_runtime::LeaseStatus;
-use aedile_runtime::Status;
-use aedile_runtime::control::Heartbeats;
 
 /// How many runs, and how many terms, the cache holds. A node remembers at least as many of its own.
 pub(crate) const MAX_RUNS: usize = 200;

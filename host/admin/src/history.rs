@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control::LeaseStatus;
 use aedile_lease::{Leadership, Seen};
-use aedile_runtime::LeaseStatus;
 use serde::Serialize;
 
 /// Number of samples in the one-hour series.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::{LeaseStatus, ReclaimedTotals, Status};
 use aedile_log::{Condition, Log, LogError, Records, RowKind, RunHistory, RunRecord};
-use aedile_runtime::{LeaseStatus, ReclaimedTotals, Status, refresh_facts};
+use aedile_runtime::refresh_facts;
 
 use crate::cluster_cache::{ClusterCache, MAX_RUNS};
 use crate::history::Point;

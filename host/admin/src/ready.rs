@@ -1,8 +1,8 @@
 //! Liveness and readiness checks.
 
+use aedile_control::{Role, Status};
 use aedile_lease::Leadership;
 use aedile_log::LogHealth;
-use aedile_runtime::{Role, Status};
 use serde::Serialize;
 
 #[cfg(feature = "openapi")]

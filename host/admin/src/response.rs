@@ -1,8 +1,8 @@
 //! JSON bodies and error responses.
 
+use aedile_control::{ChangeError, ControlError};
 use aedile_engine::shorten;
 use aedile_log::{LogError, LogErrorKind};
-use aedile_runtime::control::{ChangeError, ControlError};
 use axum::body::Bytes;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequest, Request};

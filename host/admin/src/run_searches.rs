@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control::model::runs::{is_interim, name};
 use aedile_log::{LogError, RunHistory, RunRecord};
 use aedile_ops::runs::RunSearch;
 use aedile_runtime::Observer;
-use aedile_runtime::runs::{is_interim, name};
 use tokio::sync::Semaphore;
 
 use crate::cluster_cache::{ClusterCache, MAX_RUNS};

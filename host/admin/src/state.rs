@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_control::{ClusterReport, JobHealth, Jobs, Status};
 use aedile_ops::listed_jobs;
 use aedile_ops::runs::RunSearch;
-use aedile_runtime::control::{ClusterReport, Jobs};
-use aedile_runtime::{JobHealth, Observer, Status, known_facts};
+use aedile_runtime::{Observer, known_facts};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 

@@ -1,21 +1,17 @@
 //! Aedile's built-in plugins as embedded Wasm modules, with their default settings.
 //!
-//! With the default `runtime` feature, `defaults()` returns the same plugins that the
-//! `aedile` binary loads when it has no configuration:
+//! [`defaults()`] returns the same plugins that the `aedile` binary loads when it has no configuration:
 //!
 //! ```
-//! # #[cfg(feature = "runtime")]
-//! let options = aedile_runtime::RuntimeOptions {
+//! let options = aedile_control::RuntimeOptions {
 //!     builtins: aedile_builtins::defaults(),
 //!     ..Default::default()
 //! };
 //! ```
 
-#[cfg(feature = "runtime")]
-mod runtime;
+mod defaults;
 
-#[cfg(feature = "runtime")]
-pub use runtime::{configured, defaults, standby};
+pub use defaults::{configured, defaults, standby};
 
 /// `backup`: archives the metadata in the object store.
 pub const BACKUP: &[u8] = include_bytes!("../modules/backup.wasm");

@@ -1,9 +1,7 @@
 //! Applies the node's configuration to the built-in plugins.
 
-pub(crate) use aedile_builtins::{KV_TTL, KV_TTL_NEXT};
-use aedile_builtins::{PLUGINS, Plugin, find};
-use aedile_builtins::{find_job, jobs};
-use aedile_runtime::Builtin;
+use aedile_builtins::{PLUGINS, Plugin, find, find_job, jobs};
+use aedile_control::Builtin;
 
 use crate::config::{Config, ConfigError};
 

@@ -11,9 +11,8 @@ use crate::args::{
 };
 use crate::commands::control::{self, requested};
 use crate::commands::recovery::{backup, rename, restore, undelete};
-use crate::commands::{self, author, confirm, own_schema, supply};
+use crate::commands::{self, author, confirm, demo, own_schema, supply};
 use crate::config::Config;
-use crate::demo;
 use crate::exit::Exit;
 
 /// Runs a command.

@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use aedile_admin::AdminError;
+use aedile_control::RuntimeError;
 use aedile_ops::ErrorKind;
-use aedile_runtime::RuntimeError;
 
 use crate::config::ConfigError;
 use crate::project::BuildError;

@@ -12,7 +12,6 @@ mod args;
 mod builtins;
 mod commands;
 pub mod config;
-mod demo;
 mod dispatch;
 mod exit;
 mod logging;
@@ -36,6 +35,7 @@ use clap::ArgMatches;
 use clap::error::ErrorKind;
 
 use crate::args::{ConfiguredCommand, InstallCommand, Invocation, NodeCommand, Subprocess};
+use crate::commands::demo;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::stderr;

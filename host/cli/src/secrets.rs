@@ -38,7 +38,7 @@ pub(crate) fn register_url(text: &str) {
         let decoded = percent_decoded(password);
         register(&decoded);
     }
-    aedile_sql::passwords(text).for_each(|password| register(&password));
+    aedile_connect::passwords(text).for_each(|password| register(&password));
     let query = text.split_once('?').map_or("", |(_, query)| query);
     for (key, value) in url::form_urlencoded::parse(query.as_bytes()) {
         if is_credential_name(&key) {

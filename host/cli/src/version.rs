@@ -1,7 +1,7 @@
 //! Version information.
 
 /// Whether the delete guard is disabled, to test that the demo detects data loss.
-pub(crate) const WITHOUT_GUARD: bool = aedile_runtime::guard::WITHOUT_GUARD;
+pub(crate) const WITHOUT_GUARD: bool = aedile_picomq::WITHOUT_GUARD;
 
 /// The version number.
 pub(crate) const NUMBER: &str = env!("CARGO_PKG_VERSION");

@@ -1,7 +1,7 @@
 //! Database URLs, with this crate's errors.
 
-pub(crate) use aedile_sql::mask;
-use aedile_sql::{DatabaseUrl, UrlError};
+pub(crate) use aedile_connect::mask;
+use aedile_connect::{DatabaseUrl, UrlError};
 
 use crate::LeaseError;
 

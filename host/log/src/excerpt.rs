@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use aedile_sql::Syntax;
+use aedile_connect::Syntax;
 use sha2::{Digest as _, Sha256};
 
 use crate::proposer::NONCE;

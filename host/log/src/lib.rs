@@ -98,7 +98,7 @@ pub mod simulation {
 }
 
 pub use activity::{ActivityLink, activity_table};
-pub use aedile_sql::{FormerFile, former_sqlite_file};
+pub use aedile_connect::{FormerFile, former_sqlite_file};
 pub use convert::convert;
 pub use error::{LogError, LogErrorKind};
 pub use fence::Fence;

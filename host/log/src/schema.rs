@@ -1,6 +1,6 @@
 //! Table definitions. PicoMQ's three tables are created if missing but never altered.
 
-use aedile_sql::{Writers, create_protected};
+use aedile_connect::{Writers, create_protected};
 
 use crate::LogError;
 use crate::store::SqlBackend;
@@ -240,7 +240,7 @@ impl Table {
             .collect();
         let (prefix, options) = match backend {
             Backend::Sqlite | Backend::Postgres => ("", ""),
-            Backend::Mariadb => (MARIADB_DDL_TIMEOUT, aedile_sql::mariadb::TABLE_OPTIONS),
+            Backend::Mariadb => (MARIADB_DDL_TIMEOUT, aedile_connect::mariadb::TABLE_OPTIONS),
         };
         let table = self.name;
         let mut columns = columns.join(", ");

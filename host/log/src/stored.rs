@@ -178,7 +178,7 @@ impl Reader {
 impl MetaUrl {
     /// The first PostgreSQL schema that a URL names.
     pub fn schema(&self) -> Option<String> {
-        aedile_sql::named_schema(self.postgres().ok()?)
+        aedile_connect::named_schema(self.postgres().ok()?)
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use aedile_sql::{DatabaseUrl, PostgresUrl, url_warnings};
+use aedile_connect::{DatabaseUrl, PostgresUrl, url_warnings};
 
 use crate::LogError;
 
@@ -94,7 +94,7 @@ impl FromStr for MetaUrl {
         DatabaseUrl::of_metadata(url)
             .map(Self::new)
             .map_err(|error| LogError::Url {
-                url: aedile_sql::mask(url),
+                url: aedile_connect::mask(url),
                 reason: error.to_string(),
             })
     }

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control as control;
+use aedile_control::{
+    Action, Builtin, ModuleRef, OrphanOptions, Record, StoredModule, Versions, instance_of,
+};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{
     DialectOptions, Log, LogError, LogErrorKind, LogOptions, MetaUrl, Reader, SnapshotRole,
     following,
 };
-use aedile_runtime::control::{
-    self, Action, ModuleRef, Record, StoredModule, Versions, instance_of,
-};
-use aedile_runtime::{Builtin, DatabaseAccess, HttpAccess, OrphanOptions, SecretAccess};
+use aedile_outbound::{DatabaseAccess, HttpAccess, SecretAccess};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_supply::{Bundle, Trust};
 
@@ -52,7 +53,7 @@ pub struct Cluster {
     /// The same for `--wal-version-grace`.
     pub wal_version_grace: Option<Duration>,
     /// PicoMQ's API, from which a new module's dry run reads records.
-    pub picomq: Option<aedile_runtime::PicomqApi>,
+    pub picomq: Option<aedile_outbound::PicomqApi>,
     /// The databases that a new module's dry run reads.
     pub databases: DatabaseAccess,
     /// The secrets whose names the dry run of a file's job checks. None is read.

@@ -3,11 +3,10 @@
 use std::error::Error as StdError;
 use std::{fmt, iter};
 
+use aedile_control::{ChangeError, ControlError, Damaged, Revision, RuntimeError};
 use aedile_engine::{EngineError, LoadError};
 use aedile_lease::LeaseError;
 use aedile_log::{LogError, LogErrorKind};
-use aedile_runtime::RuntimeError;
-use aedile_runtime::control::{ChangeError, ControlError, Damaged, Revision};
 use aedile_storage::{ModuleError, StorageError};
 use aedile_supply::{SupplyError, SupplyErrorKind};
 use serde::{Deserialize, Serialize};
@@ -315,7 +314,7 @@ pub fn describe(error: &dyn StdError) -> String {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::control::{Action, ModuleRef, Record, StoredModule};
+    use aedile_control::{Action, ModuleRef, Record, StoredModule};
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use aedile_control::compat::DialectStatus;
+use aedile_control::{LeaseStatus, Reclaimed};
 use aedile_lease::{RESERVED, frozen_by};
-use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::{LeaseStatus, Reclaimed};
 
 /// A size in bytes.
 pub fn bytes(count: u64) -> String {

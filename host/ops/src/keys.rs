@@ -2,12 +2,12 @@
 //!
 //! Keys are relative to `aedile/kv/<plugin>/`, so no other key can be reached.
 
-use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{
-    self, ChangeError, mark_edit, put_state_version, state_version, write_keys,
+use aedile_control as control;
+use aedile_control::{
+    ChangeError, Heartbeat, mark_edit, nonce, put_state_version, state_version, write_keys,
 };
-use aedile_runtime::guard::{MAX_KEY_BYTES, PLUGIN_KEYS};
-use aedile_runtime::{Heartbeat, nonce};
+use aedile_guard::{MAX_KEY_BYTES, PLUGIN_KEYS};
+use aedile_log::{Log, NodeRecord};
 use aedile_state::{Command, Mode, State};
 use serde::Serialize;
 
@@ -165,8 +165,7 @@ impl<'a> Keys<'a> {
             let most = format::bytes(MAX_VALUE_BYTES as u64);
             return Err(Error::Invalid(format!("a value can have at most {most}")));
         }
-        let limit = match aedile_runtime::control::Versions::of(self.state, self.plugin, None).live
-        {
+        let limit = match aedile_control::Versions::of(self.state, self.plugin, None).live {
             Some(live) => live.record.spec.limits.kv_bytes,
             None => nodes
                 .iter()

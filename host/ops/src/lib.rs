@@ -38,7 +38,13 @@ pub mod task;
 pub mod usage;
 
 #[doc(inline)]
-pub use aedile_runtime::{Attempt, HealthState, JobHealth, RunResult};
+pub use aedile_control::Attempt;
+#[doc(inline)]
+pub use aedile_control::HealthState;
+#[doc(inline)]
+pub use aedile_control::JobHealth;
+#[doc(inline)]
+pub use aedile_control::RunResult;
 pub use change::Draft;
 pub use change::difference::{Difference, differences};
 pub use change::edit::{Editor, check_name};

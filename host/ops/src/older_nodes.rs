@@ -3,9 +3,9 @@
 //! A cluster is upgraded node by node from the previous release, so changes name what those nodes
 //! would not honour. Nothing works beside a node that is older still.
 
+use aedile_control::{Action, ModuleRef};
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{Action, ModuleRef};
 
 use crate::change::local;
 use crate::{Error, Outcome, Report};

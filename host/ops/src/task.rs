@@ -5,7 +5,7 @@
 //! `Result<(), Failure>` as JSON. The parent can thus forward a large report without parsing
 //! it, and a child that dies halfway leaves no result.
 
-use aedile_runtime::explain::Explained;
+use aedile_control::explain::Explained;
 use serde::{Deserialize, Serialize};
 
 use crate::check::Finding;

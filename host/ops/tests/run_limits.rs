@@ -1,8 +1,8 @@
 //! Run limits in JSON: in a request, and in the revision that an older release must read.
 
+use aedile_control::{revision, revision_key};
 use aedile_log::{Log, LogOptions};
 use aedile_ops::{Author, Change, Cluster, Settings};
-use aedile_runtime::control::{revision, revision_key};
 use serde_json::json;
 
 /// The stored types of release 973eee0. Never change them.

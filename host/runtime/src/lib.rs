@@ -9,7 +9,7 @@
 //!
 //! # Guarantees
 //!
-//! 1. **Live data is never deleted.** The pure function [`guard::judge`] decides whether a
+//! 1. **Live data is never deleted.** The pure function [`aedile_picomq::judge`] decides whether a
 //!    marked object can be deleted, on a view that catches up with the log before each batch.
 //! 2. **Objects are deleted before their marks.** A mark that requires deletion leaves the
 //!    queue only after the store has confirmed, in this term, that the object is gone.
@@ -26,21 +26,15 @@
 //!
 //! | Modules | Responsibility |
 //! |---|---|
-//! | `model` | Options, jobs' settings, schedules, errors, status and report types |
-//! | [`control`] | Revisions, holds, parked objects and lease requests |
-//! | `backend` | Live and dry-run execution, and the clients of other services |
-//! | [`archive`] | The backups' format, their replay and their comparison with a database |
-//! | [`admission`] | Whether a standalone database and a store are the cluster |
-//! | [`guard`] | Safety checks that no plugin can bypass |
-//! | `tasks` | Work that spans several calls, such as sweeps and backups, and its state |
-//! | [`source`], `host` | Loading plugins, and serving their calls |
-//! | [`scheduler`] | When plugins tick, their requests, canaries and automatic rollback |
-//! | `node`, [`plan`], [`trial`] | A running node, dry runs and plugin tests |
+//! | [`tasks`] | Work that spans several calls, such as backups, and its state |
+//! | [`source`], [`host`] | Loading plugins, and serving their calls |
+//! | [`scheduler`] | When jobs tick, their requests, canaries and automatic rollback |
+//! | `node`, [`plan`] | A running node, and dry runs |
 //!
 //! # Example
 //!
 //! ```no_run
-//! # async fn example(parts: aedile_runtime::Parts) -> Result<(), aedile_runtime::RuntimeError> {
+//! # async fn example(parts: aedile_runtime::Parts) -> Result<(), aedile_control::RuntimeError> {
 //! use aedile_runtime::{Runtime, RuntimeOptions, Services};
 //!
 //! let options = RuntimeOptions {
@@ -55,79 +49,27 @@
 //! # }
 //! ```
 
-pub mod admission;
-pub mod archive;
-mod backend;
-pub mod control;
-pub mod guard;
-mod host;
-mod model;
-mod node;
+pub mod host;
+pub mod node;
 pub mod plan;
 pub mod scheduler;
 pub mod source;
-mod tasks;
+pub mod tasks;
 #[cfg(test)]
 mod tests;
-pub mod trial;
 
-pub use aedile_database::{ErrorKind as DatabaseErrorKind, has_quotation, without_quotations};
-pub use backend::databases::{
-    DatabaseAccess, DatabaseEntry, check_databases, database_urls, listed_name, mysql_schema,
+pub use aedile_control::{
+    Builtin, LeaseStatus, Outcome, Role, RuntimeError, RuntimeOptions, Status, WithReclaimed,
 };
-#[cfg(feature = "simulation")]
-pub use backend::http::simulation::{Receiver, route as route_http};
-pub use backend::http::{HttpAccess, HttpProxy, set_http_proxy};
-pub use backend::named_secrets::{
-    SecretAccess, SecretEntry, TestSecrets, check_secret_name, check_secrets,
+pub use aedile_outbound::{
+    DatabaseAccess, DatabaseEntry, HttpAccess, PicomqApi, SecretAccess, SecretEntry, Services,
 };
-pub use backend::picomq::PicomqApi;
-pub use backend::services::{LOG_TRIM_WARNING, Services};
-pub use control::job_health::facts::{Attempt, RunResult};
-pub use control::job_health::{HealthState, JobHealth};
-pub use control::lease_history::{TermStatus, terms};
-#[doc(inline)]
-pub use control::picomq::{compat, explain, hold, parked};
-#[doc(inline)]
-pub use guard::picomq::usage;
-pub use guard::{OrphanOptions, StoreVerdict, verify_store};
-pub use model::counted::Counted;
-pub use model::entropy::nonce;
-pub use model::error::RuntimeError;
-pub use model::heartbeat::{ArchiveHealth, Heartbeat, Permissions, latest_leader};
-pub use model::join_clauses;
-pub use model::keyed_writes::RECENT_ENTRIES;
-pub use model::not_exercised::{PREPARED_WRITES, shown_result};
-pub use model::options::{Builtin, GcOptions, Quotas, Retries, RuntimeOptions};
-pub use model::origin::Origin;
-pub use model::outcome::RunOutcome;
-pub use model::reclaimed::{Reclaimed, ReclaimedTotals, WithReclaimed};
-pub use model::report::{Outcome, PassTotals};
-pub use model::run_detail::{IdRange, RunDetail, is_run};
-pub use model::run_limits::{RunLimitError, RunLimits};
-pub use model::spec::JobSpec;
-pub use model::status::{
-    Backlog, EffectiveLimits, JobReport, JobState, LastTick, LeaseStatus, NamedLease, OrphanStatus,
-    Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,
-};
-pub use model::stop_progress::StopProgress;
-pub use model::store_record::{KEY as STORE_KEY, confirmed_at, record_store, records_other_store};
-pub use model::timetable::{Recurrence, cron_local_time, cron_zone, zone_rules};
-pub use model::timetable::{check_cron, cron_warning, describe_cron, next_cron_runs};
-pub use model::trigger::{Items, RunTrigger};
-pub use model::wait::UNVERIFIED_ADDRESS;
-pub use model::{activity, runs, status};
-pub use node::observer::Observer;
 pub use node::observer::{
-    archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_store,
+    Observer, archive_health, are_parts_blocked, is_loaded, known_facts, own_heartbeat, own_store,
     refresh_facts,
 };
 pub use node::pass::PassReport;
 #[cfg(feature = "bench")]
 pub use node::runtime::bench;
-pub use node::runtime::run_pass;
-pub use node::runtime::{Parts, Runtime, RuntimeHandle};
+pub use node::runtime::{Parts, Runtime, RuntimeHandle, run_pass};
 pub use plan::{Candidate, Plan, PlanParts, PreflightError};
-pub use source::Problem;
-pub use tasks::picomq::orphans::describe::describe_uncatalogued;
-pub use tasks::picomq::orphans::trash::OrphanDelays;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use aedile_runtime::control::run_now;
+use aedile_control::run_now;
 use aedile_tests_admin::{Client, TOKEN, root};
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::catalog::{self, faults};
@@ -313,7 +313,7 @@ async fn request_idle_runs(operator: &Operator) {
 /// Suspends the requests as a restore does.
 async fn suspend_requests(operator: &Operator) {
     let log = operator.log();
-    let suspended = aedile_runtime::control::suspend_runs(&log.view().state);
+    let suspended = aedile_control::suspend_runs(&log.view().state);
     let keys = suspended.into_iter().flat_map(|(_, keys)| keys);
     let puts = keys.map(|(key, value)| aedile_state::Command::PutKv { key, value });
     log.propose(puts.collect()).await.unwrap();

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::RuntimeOptions;
 use aedile_engine::{Control, Engine, EngineOptions, Grants, Limits, TickEnd, TickInput};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl};
 use aedile_plugin::Plugin as _;
+use aedile_runtime::Parts;
 use aedile_runtime::bench::Ticks;
-use aedile_runtime::{Parts, RuntimeOptions};
 use aedile_state::{Command, CompactRequest, NOOP, ObjectId};
 use aedile_storage::{DeleteOutcome, Store};
 use aedile_tests_support::scratch::memory_dir;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::{Builtin, JobSpec, Role, RuntimeOptions, Status};
 use aedile_engine::{Engine, EngineOptions, Grant};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions};
-use aedile_runtime::{
-    Builtin, JobSpec, Parts, Role, Runtime, RuntimeHandle, RuntimeOptions, Services, Status,
-};
+use aedile_outbound::Services;
+use aedile_runtime::{Parts, Runtime, RuntimeHandle};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::guests::guest;
 use anyhow::Context as _;

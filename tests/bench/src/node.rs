@@ -6,12 +6,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::{OrphanOptions, RuntimeOptions};
 use aedile_engine::wit::DeleteOutcome;
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{MetaUrl, Reader};
+use aedile_picomq::usage::Scan;
 use aedile_runtime::bench::Ticks;
-use aedile_runtime::usage::Scan;
-use aedile_runtime::{OrphanOptions, RuntimeOptions};
 use aedile_storage::{Credentials, StorageUri, Store, StoreOptions};
 use aedile_tests_support::s3::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
 use anyhow::Context as _;

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use aedile_control::RuntimeOptions;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, RunRecord};
 use aedile_ops::runs::{RunTarget, follow_request};
 use aedile_ops::{Author, Cluster};
-use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
+use aedile_outbound::Services;
+use aedile_runtime::{Parts, Runtime, RuntimeHandle};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::environment::BOUND;
 use aedile_tests_support::inspect;

@@ -4,10 +4,12 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control::{Builtin, JobSpec, Outcome, RuntimeOptions};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl, Reader, RunRecord};
-use aedile_runtime::{Builtin, JobSpec, Outcome, Parts, Runtime, RuntimeOptions, Services};
+use aedile_outbound::Services;
+use aedile_runtime::{Parts, Runtime};
 use aedile_state::{Command, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_tests_support::captured::Captured;

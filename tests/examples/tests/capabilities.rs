@@ -5,11 +5,11 @@
 use std::fs;
 use std::sync::{Arc, LazyLock};
 
+use aedile_control::RuntimeOptions;
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_ops::follow::{Event, Follower};
 use aedile_ops::runs::RunFeed;
-use aedile_runtime::Services;
-use aedile_runtime::{PicomqApi, RuntimeOptions};
+use aedile_outbound::{PicomqApi, Services};
 use aedile_state::{Command, Dialect, NodeId, StreamId};
 use aedile_tests_examples::{Language, Pair, build, engine};
 use aedile_tests_support::databases::Kind;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use aedile_engine::{Grants, Limits, Plugin};
 use aedile_ops::Author;
 use aedile_ops::runs::{RunTarget, follow_request};
-use aedile_runtime::{PicomqApi, Services};
+use aedile_outbound::{PicomqApi, Services};
 use aedile_state::{Command, Dialect, ObjectId};
 use aedile_storage::object_key;
 use aedile_tests_examples::{Language, Pair, build, engine, root};
@@ -196,7 +196,7 @@ async fn stream_reaper() {
         Command::CreateStream { node, node_epoch },
         name("/tmp/empty", 6),
         Command::PutKv {
-            key: format!("{}stream/3/a", aedile_runtime::hold::PREFIX),
+            key: format!("{}stream/3/a", aedile_control::hold::PREFIX),
             value: Vec::new(),
         },
     ])

@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aedile_runtime::Outcome;
+use aedile_control::Outcome;
 use aedile_tests_examples::{Stage, Toolchain, engine, root, run};
 use aedile_tests_support::binary;
 use serde_json::{Value, json};

@@ -2,10 +2,9 @@
 //! other is told who.
 #![allow(clippy::unwrap_used, reason = "a test ends with what went wrong")]
 
+use aedile_control as control;
+use aedile_control::{Action, ControlError, ModuleRef, Record, StoredModule, WriteOutcome};
 use aedile_log::{Log, LogOptions};
-use aedile_runtime::control::{
-    self, Action, ControlError, ModuleRef, Record, StoredModule, WriteOutcome,
-};
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::for_each_database;
 use aedile_tests_support::logs::{lagging, open, put, until};

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use aedile_control::hold;
+use aedile_control::hold::Target;
 use aedile_log::{Answer, Fence, Log, LogError, LogHealth, LogOptions};
-use aedile_runtime::hold::{self, Target};
 use aedile_state::{Command, Dialect, Entry, ObjectId, Sender, codec};
 use aedile_tests_support::databases::{Cluster, Database, Kind, Pooler, Raw};
 use aedile_tests_support::logs::busy::BusyWriter;

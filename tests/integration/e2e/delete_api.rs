@@ -136,7 +136,7 @@ async fn a_delete_reaches_the_owner_once_and_is_confirmed_by_the_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_to_any_partition_just_before_the_request_stops_the_delete() {
     let hold = |target: &str| Command::PutKv {
-        key: format!("{}{target}/a", aedile_runtime::hold::PREFIX),
+        key: format!("{}{target}/a", aedile_control::hold::PREFIX),
         value: Vec::new(),
     };
     let create = Command::CreateStream {

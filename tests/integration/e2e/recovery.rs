@@ -418,7 +418,7 @@ async fn concurrent_undeletes_agree_on_one_copy_and_one_name() {
             restored.map(|stream| json!([stream["name"], stream["streams"]]).to_string()),
         );
         assert_eq!(restored.len(), 1, "{restored:?}");
-        let holds = aedile_runtime::hold::holds(&cluster.state().await);
+        let holds = aedile_control::hold::holds(&cluster.state().await);
         assert!(holds.iter().all(|hold| hold.who != "undelete"), "{holds:?}");
     }
 }

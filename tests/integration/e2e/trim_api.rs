@@ -101,7 +101,7 @@ async fn a_trim_reaches_the_owner_and_a_lost_reply_is_not_retried() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_hold_or_a_reused_name_stops_the_trim() {
     let hold = Command::PutKv {
-        key: format!("{}stream/0/a", aedile_runtime::hold::PREFIX),
+        key: format!("{}stream/0/a", aedile_control::hold::PREFIX),
         value: Vec::new(),
     };
     for (change, reason) in [

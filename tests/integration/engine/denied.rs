@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control::{JobSpec, RuntimeOptions};
 use aedile_engine::{Grant, Grants, LoadError};
 use aedile_log::View;
-use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{JobSpec, RuntimeOptions};
 use aedile_state::{Command, State};
 use aedile_storage::{Store, StoreOptions};
+use aedile_testkit::{Subject, TestEnvironment};
 use aedile_tests_support::guests::{Import, engine, imports, module};
 use tempfile::TempDir;
 

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control::{JobSpec, RuntimeOptions};
 use aedile_log::View;
-use aedile_runtime::trial::{Subject, TestEnvironment, Trial, TrialTick};
-use aedile_runtime::{JobSpec, RuntimeOptions};
 use aedile_state::State;
 use aedile_storage::{Store, StoreOptions};
+use aedile_testkit::{Subject, TestEnvironment, Trial, TrialTick};
 use aedile_tests_support::catalog::inconsistent::{contradicted, fill};
 use aedile_tests_support::guests::{engine, guest};
 

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control::{JobSpec, RuntimeOptions};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::View;
-use aedile_runtime::Services;
-use aedile_runtime::trial::Scenario;
-use aedile_runtime::trial::TrialError;
-use aedile_runtime::trial::measure_scenario;
-use aedile_runtime::trial::test_scenario;
-use aedile_runtime::trial::{Stop, Subject, TestEnvironment, Trial};
-use aedile_runtime::{JobSpec, RuntimeOptions};
+use aedile_outbound::Services;
 use aedile_storage::{Store, StoreOptions};
+use aedile_testkit::{
+    Scenario, Stop, Subject, TestEnvironment, Trial, TrialError, measure_scenario, test_scenario,
+};
 use aedile_tests_support::guests::{guest, module};
 use tempfile::TempDir;
 

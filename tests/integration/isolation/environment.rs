@@ -5,14 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, SystemClock, watch};
+use aedile_control::{Builtin, JobReport, JobSpec, Origin, Role, RuntimeOptions, Status};
 use aedile_engine::{Engine, EngineOptions, Grant};
 use aedile_lease::{Authority, Keeper, Leadership, LeaseOptions, Term};
 use aedile_log::{Log, LogOptions};
-use aedile_runtime::Origin;
-use aedile_runtime::{
-    Builtin, JobReport, JobSpec, Parts, Role, Runtime, RuntimeHandle, RuntimeOptions, Services,
-    Status,
-};
+use aedile_outbound::Services;
+use aedile_runtime::{Parts, Runtime, RuntimeHandle};
 use aedile_storage::{Store, StoreOptions};
 use aedile_tests_support::catalog::inconsistent::{LIVE, RESERVED, contradicted, fill, has_bytes};
 use aedile_tests_support::databases::{Database, Kind};

@@ -1,6 +1,6 @@
 //! A standalone node leads only with the cluster's own database and store.
 
-use aedile_runtime::Role;
+use aedile_control::Role;
 use aedile_state::Command;
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;

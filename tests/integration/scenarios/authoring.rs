@@ -1,6 +1,6 @@
 //! `plugin run --wait`, `plugin logs`, and built-in plugins that are enabled by command.
 
-use aedile_runtime::control::Action;
+use aedile_control::Action;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;

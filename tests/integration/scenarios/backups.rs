@@ -275,7 +275,7 @@ fn hold_is_archived_within_seconds_and_anything_at_a_clean_stop() {
     cluster.advance(secs(2));
     cluster.aedile(0, "hold add stream:0");
     cluster.advance(secs(3));
-    assert_eq!(aedile_runtime::hold::holds(&cluster.restored().0).len(), 1);
+    assert_eq!(aedile_control::hold::holds(&cluster.restored().0).len(), 1);
     cluster.put("key", "1");
     cluster.terminate(&node);
     assert!(cluster.restored().0.kv_get("key").is_some());

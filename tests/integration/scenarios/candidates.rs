@@ -1,6 +1,6 @@
 //! A change reaches the version that is live, whatever its candidate does.
 
-use aedile_runtime::Role;
+use aedile_control::Role;
 use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_sim::world::Server;

@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aedile_runtime::{JobReport, Role};
+use aedile_control::{JobReport, Role};
 use aedile_state::{Command, Dialect, ObjectId, StreamId};
 use aedile_tests_sim::bucket;
 use aedile_tests_sim::plan::Plan;

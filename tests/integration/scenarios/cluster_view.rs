@@ -1,7 +1,7 @@
 //! Every node's API gives the account of the node that runs a plugin.
 
 use aedile_admin::Api;
-use aedile_runtime::{JobState, Role};
+use aedile_control::{JobState, Role};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};

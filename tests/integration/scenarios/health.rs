@@ -1,7 +1,7 @@
 //! Commands and every node's API give one account of each job's health, also after restarts.
 
 use aedile_admin::Api;
-use aedile_runtime::Role;
+use aedile_control::Role;
 use aedile_state::Dialect::Base;
 use aedile_tests_admin::{Contract, TOKEN};
 use aedile_tests_support::guests::modules::Module;

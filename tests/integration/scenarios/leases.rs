@@ -1,6 +1,6 @@
 //! Freezes, lost databases, divergence, and two nodes that both believe that they lead.
 
-use aedile_runtime::Role;
+use aedile_control::Role;
 use aedile_state::Dialect::Base;
 use aedile_state::{Command, codec};
 use aedile_tests_sim::plan::Fault;

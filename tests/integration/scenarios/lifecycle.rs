@@ -1,7 +1,8 @@
 //! A plugin's life cycle: rollbacks under `--wait`, schedules across leaders, and pruning.
 
+use aedile_control as control;
+use aedile_control::{Action, WriteOutcome};
 use aedile_log::Log;
-use aedile_runtime::control::{self, Action, WriteOutcome};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use aedile_tests_support::picomq::assert_contains;

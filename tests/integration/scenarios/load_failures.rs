@@ -1,7 +1,7 @@
 //! What a node runs while it cannot load a plugin, and that it recovers by itself.
 
+use aedile_control::NO_STAND_IN;
 use aedile_engine::{LimitName, LoadError, TickEnd};
-use aedile_runtime::control::NO_STAND_IN;
 use aedile_runtime::source::{LoadFault, Persistence};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::{Module, noter};

@@ -1,7 +1,7 @@
 //! A standalone cluster carries on after its database has lost commits that no backup has.
 
+use aedile_control::Role;
 use aedile_log::Log;
-use aedile_runtime::Role;
 use aedile_state::Command;
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;

@@ -3,8 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use aedile_runtime::control::Action;
-use aedile_runtime::{JobState, Role, Status};
+use aedile_control::{Action, JobState, Role, Status};
 use aedile_state::Dialect::Base;
 use aedile_storage::ModuleDigest;
 use aedile_tests_support::guests::modules::Module;

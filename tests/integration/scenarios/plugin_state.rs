@@ -1,6 +1,6 @@
 //! A plugin's own keys, and the version of its state.
 
-use aedile_runtime::JobReport;
+use aedile_control::JobReport;
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::module;
 use aedile_tests_support::guests::modules::{Module, noter};

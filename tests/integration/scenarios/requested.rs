@@ -1,7 +1,6 @@
 //! Requested runs: their ids, attempts, cancellation and outcomes.
 
-use aedile_runtime::control::suspend_runs;
-use aedile_runtime::control::{Action, run_now};
+use aedile_control::{Action, run_now, suspend_runs};
 use aedile_state::Dialect::Base;
 use aedile_tests_sim::plan::Fault;
 use aedile_tests_sim::world::Server;

@@ -1,6 +1,6 @@
 //! Rollbacks, their preflight, and the probation of new revisions.
 
-use aedile_runtime::{JobState, Role};
+use aedile_control::{JobState, Role};
 use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_sim::world::Server;

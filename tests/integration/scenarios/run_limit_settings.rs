@@ -1,6 +1,6 @@
 //! `attempts` and `deadline` behave like every other setting, also beside older releases.
 
-use aedile_runtime::control::{Action, revision_key};
+use aedile_control::{Action, revision_key};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};

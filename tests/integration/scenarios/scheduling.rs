@@ -321,7 +321,7 @@ fn the_next_run_is_reported_without_waiting_for_a_heartbeat() {
     let job = plugins
         .find(|plugin| plugin["status"]["name"] == "job")
         .unwrap();
-    let expected = aedile_runtime::next_cron_runs("@yearly", cluster.now(), 1)[0];
+    let expected = aedile_control::next_cron_runs("@yearly", cluster.now(), 1)[0];
     let reported = job["status"]["next"].as_i64().unwrap();
     assert!(reported.abs_diff(expected.0) < 1000, "{job}");
     assert_eq!(job["waits_for"], Value::Null);

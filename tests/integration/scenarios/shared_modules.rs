@@ -1,7 +1,6 @@
 //! Instances share one module, and each is still checked by itself.
 
-use aedile_runtime::WantedState;
-use aedile_runtime::control::{Action, ModuleRef, Record, StoredModule};
+use aedile_control::{Action, ModuleRef, Record, StoredModule, WantedState};
 use aedile_state::Dialect::Base;
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_support::guests::modules::Module;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::JobState;
+use aedile_control::JobState;
 use aedile_state::Dialect::Base;
 use aedile_tests_admin::{Contract, TOKEN};
 use aedile_tests_sim::plan::Fault;

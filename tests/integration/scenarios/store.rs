@@ -1,6 +1,6 @@
 //! A node whose store is slow, refuses requests, or is another cluster's.
 
-use aedile_runtime::Role;
+use aedile_control::Role;
 use aedile_state::Dialect::Base;
 use aedile_storage::object_key;
 use aedile_tests_sim::bucket::{self, FOREIGN};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::{JobState, WantedState};
+use aedile_control::{JobState, WantedState};
 use aedile_state::Dialect::Base;
 use aedile_state::{Command, codec};
 use aedile_tests_sim::random::Random;

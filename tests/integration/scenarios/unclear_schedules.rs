@@ -1,6 +1,6 @@
 //! No change gives a job a schedule that nobody has chosen, but stored ones keep working.
 
-use aedile_runtime::control::{Action, Schedule};
+use aedile_control::{Action, Schedule};
 use aedile_state::Dialect::Base;
 use aedile_tests_support::guests::modules::Module;
 use serde_json::{Value, json};

@@ -9,9 +9,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_app_db::simulation::{Connector, Failure, Request, Transport};
+use aedile_app_db::{KEY_TABLE, Rows, Statement, Value};
 use aedile_clock::SharedClock;
-use aedile_database::simulation::{Connector, Failure, Request, Transport};
-use aedile_database::{KEY_TABLE, Rows, Statement, Value};
 use async_trait::async_trait;
 
 use crate::effects::{Fate, INSERT, SLOW};

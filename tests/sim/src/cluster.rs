@@ -76,8 +76,8 @@ impl Drop for Cluster {
             route(url, None);
             aedile_log::route(url, None);
         }
-        aedile_database::simulation::route(None);
-        aedile_runtime::route_http(None);
+        aedile_app_db::simulation::route(None);
+        aedile_outbound::http::simulation::route(None);
         aedile_storage::route(None);
         aedile_engine::route(None);
     }
@@ -249,8 +249,8 @@ impl Cluster {
         self.routes.insert(url.to_owned());
         aedile_log::route(url, Some(Arc::new(LogLink(shared.clone()))));
         route(url, Some(Arc::new(LeaseLink(shared.clone()))));
-        aedile_database::simulation::route(Some(application::connector(shared.clone())));
-        aedile_runtime::route_http(Some(crate::effects::receiver(shared.clone())));
+        aedile_app_db::simulation::route(Some(application::connector(shared.clone())));
+        aedile_outbound::http::simulation::route(Some(crate::effects::receiver(shared.clone())));
         aedile_storage::route(Some(bucket::transport(move || shared.caller())));
         aedile_engine::route(Some(Engine::clone(&self.engine)));
     }

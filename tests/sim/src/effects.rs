@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_database::{Statement, Value};
-use aedile_runtime::Receiver;
+use aedile_app_db::{Statement, Value};
+use aedile_outbound::http::simulation::Receiver;
 use chrono::DateTime;
 
 use crate::world::{Server, Shared, World};

@@ -6,15 +6,14 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{ManualClock, SharedClock, UnixMillis};
+use aedile_control::{Builtin, GcOptions, OrphanOptions, Retries, RuntimeOptions};
 use aedile_engine::{Engine, EngineOptions, Plugin};
 use aedile_lease::simulation::server::route;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::simulation::{Failure, FollowUp, Reply, Statement};
 use aedile_log::{HealthRow, Log, LogOptions, NodeRecord, RunRecord, Verification};
-use aedile_runtime::GcOptions;
-use aedile_runtime::{
-    Builtin, Observer, OrphanOptions, Parts, PicomqApi, Retries, Runtime, RuntimeOptions, Services,
-};
+use aedile_outbound::{PicomqApi, Services};
+use aedile_runtime::{Observer, Parts, Runtime};
 use aedile_storage::{Credentials, Store, StoreOptions};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -386,7 +385,7 @@ async fn start(
     let keeper = Keeper::start(lease, clock.clone()).ok()?;
     let store = store(port, clock)?;
     if config.confirm_empty_store && port.shared.lock().failovers > 0 {
-        let confirmed = aedile_runtime::guard::confirm_store(&log, &store, Default::default());
+        let confirmed = aedile_guard::confirm_store(&log, &store, Default::default());
         confirmed.await.ok()?;
     }
     let plugin_dir = port

@@ -5,9 +5,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control as control;
+use aedile_control::hold::Target;
+use aedile_control::{Action, ModuleRef, Record, StoredModule, hold};
 use aedile_log::{Log, LogOptions};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule};
-use aedile_runtime::hold::{self, Target};
 use aedile_tests_support::guests::section;
 use bytes::Bytes;
 

@@ -9,7 +9,7 @@ use crate::random::Random;
 use crate::world::{LOST, Server};
 
 /// The grace period of orphans.
-pub(crate) const ORPHAN_GRACE: Duration = aedile_runtime::OrphanOptions::SHORTEST_GRACE;
+pub(crate) const ORPHAN_GRACE: Duration = aedile_control::OrphanOptions::SHORTEST_GRACE;
 /// How long the parts of a deleted stream are kept without an undelete window.
 pub const TRASH: Duration = Duration::from_secs(40);
 

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use aedile_control::{Heartbeats, LeaseStatus, Role};
 use aedile_lease::LeaseName;
 use aedile_log::LogHealth;
 use aedile_log::simulation::Statement;
-use aedile_runtime::control::Heartbeats;
-use aedile_runtime::{LeaseStatus, Role};
 
 use crate::cluster::{Cluster, Order};
 use crate::commands::Model;

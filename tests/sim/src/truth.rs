@@ -212,7 +212,7 @@ impl Truth {
                     continue;
                 }
                 Command::PutKv { key, value } if key.starts_with("aedile/reclaimed/") => {
-                    let total = serde_json::from_slice::<aedile_runtime::Reclaimed>(value);
+                    let total = serde_json::from_slice::<aedile_control::Reclaimed>(value);
                     if !total.is_ok_and(|total| total.objects <= bucket.deleted) {
                         self.fail(|| format!("row {index} counts more deletes than were made"));
                     }

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use aedile_control::compat::LeasePolicy;
 use aedile_lease::LeaseName;
-use aedile_runtime::compat::LeasePolicy;
 
 use crate::acts;
 use crate::application::Application;

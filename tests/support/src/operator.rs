@@ -4,15 +4,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-pub use crate::guests::modules::{Module, noter};
-use aedile_log::{Log, LogOptions, RUNS_KEPT, RunRecord};
-use aedile_runtime::control::{
-    self, Action, ModuleRef, Record, Revision, StoredModule, WriteOutcome, run_now,
+use aedile_control as control;
+use aedile_control::{
+    Action, JobReport, ModuleRef, Record, Revision, Status, StoredModule, WriteOutcome, run_now,
 };
-use aedile_runtime::{JobReport, Status};
+use aedile_log::{Log, LogOptions, RUNS_KEPT, RunRecord};
 use aedile_storage::{Store, StoreOptions};
 
 use crate::environment::{BOUND, Environment};
+pub use crate::guests::modules::{Module, noter};
 use crate::wait::{clock, until};
 
 /// The operator's identity in revisions and requests.

@@ -6,96 +6,35 @@ use std::process::Command;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 use xtask::{root, text};
 
-/// The host crates that each host crate may depend on. Every crate must be listed.
-const MAY_SEE: [(&str, &[&str]); 15] = [
-    ("aedile-clock", &[]),
-    ("aedile-state", &[]),
-    ("aedile-tls", &[]),
-    ("aedile-sql", &["aedile-clock", "aedile-tls"]),
-    (
-        "aedile-database",
-        &["aedile-clock", "aedile-sql", "aedile-tls"],
-    ),
-    (
-        "aedile-log",
-        &["aedile-clock", "aedile-sql", "aedile-state"],
-    ),
-    ("aedile-lease", &["aedile-clock", "aedile-sql"]),
-    ("aedile-storage", &["aedile-clock", "aedile-tls"]),
-    ("aedile-engine", &["aedile-clock"]),
-    ("aedile-supply", &["aedile-clock", "aedile-tls"]),
-    (
-        "aedile-runtime",
-        &[
-            "aedile-clock",
-            "aedile-database",
-            "aedile-sql",
-            "aedile-state",
-            "aedile-log",
-            "aedile-lease",
-            "aedile-storage",
-            "aedile-engine",
-            "aedile-supply",
-            "aedile-tls",
-        ],
-    ),
-    ("aedile-builtins", &["aedile-runtime"]),
-    (
-        "aedile-ops",
-        &[
-            "aedile-builtins",
-            "aedile-clock",
-            "aedile-engine",
-            "aedile-lease",
-            "aedile-log",
-            "aedile-runtime",
-            "aedile-sql",
-            "aedile-state",
-            "aedile-storage",
-            "aedile-supply",
-        ],
-    ),
-    (
-        "aedile-admin",
-        &[
-            "aedile-ops",
-            "aedile-engine",
-            "aedile-clock",
-            "aedile-state",
-            "aedile-log",
-            "aedile-lease",
-            "aedile-runtime",
-        ],
-    ),
-    (
-        "aedile",
-        &[
-            "aedile-ops",
-            "aedile-admin",
-            "aedile-builtins",
-            "aedile-sql",
-            "aedile-tls",
-            "aedile-clock",
-            "aedile-state",
-            "aedile-log",
-            "aedile-lease",
-            "aedile-storage",
-            "aedile-engine",
-            "aedile-supply",
-            "aedile-runtime",
-        ],
-    ),
+/// The host crates by layer. A crate may depend only on those of earlier layers, and must be listed.
+const LAYERS: &[&[&str]] = &[
+    &["aedile-clock", "aedile-state", "aedile-tls"],
+    &[
+        "aedile-connect",
+        "aedile-storage",
+        "aedile-engine",
+        "aedile-supply",
+    ],
+    &["aedile-app-db", "aedile-log", "aedile-lease"],
+    &["aedile-control"],
+    &["aedile-backup", "aedile-outbound", "aedile-builtins"],
+    &["aedile-guard"],
+    &["aedile-picomq"],
+    &["aedile-runtime"],
+    &["aedile-ops", "aedile-testkit"],
+    &["aedile-admin", "aedile-demo"],
+    &["aedile"],
 ];
 
 /// A dependency and the only crates of the host that may have it directly.
 const ONLY: [(&str, &[&str]); 6] = [
     ("wasmtime", &["aedile-engine"]),
-    ("anyhow", &["aedile"]),
+    ("anyhow", &["aedile", "aedile-demo"]),
     (
         "sqlx",
         &[
-            "aedile-sql",
-            "aedile-database",
+            "aedile-connect",
+            "aedile-app-db",
             "aedile-log",
             "aedile-lease",
         ],
@@ -106,16 +45,30 @@ const ONLY: [(&str, &[&str]); 6] = [
 ];
 
 /// Crates that stay free of these, at any depth.
-const NEVER: [(&str, &[&str]); 6] = [
+const NEVER: [(&str, &[&str]); 8] = [
     (
         "aedile-state",
         &["tokio", "sqlx", "wasmtime", "object_store", "aedile-clock"],
     ),
     ("aedile-log", &["wasmtime", "object_store"]),
-    ("aedile-lease", &["wasmtime", "object_store"]),
-    ("aedile-storage", &["wasmtime", "sqlx"]),
-    ("aedile-engine", &["sqlx", "object_store"]),
-    ("aedile-supply", &["sqlx", "wasmtime", "object_store"]),
+    (
+        "aedile-lease",
+        &["wasmtime", "object_store", "aedile-state"],
+    ),
+    (
+        "aedile-connect",
+        &["wasmtime", "object_store", "aedile-state"],
+    ),
+    (
+        "aedile-app-db",
+        &["wasmtime", "object_store", "aedile-state"],
+    ),
+    ("aedile-storage", &["wasmtime", "sqlx", "aedile-state"]),
+    ("aedile-engine", &["sqlx", "object_store", "aedile-state"]),
+    (
+        "aedile-supply",
+        &["sqlx", "wasmtime", "object_store", "aedile-state"],
+    ),
 ];
 
 /// The dependency graph for this platform only, so that nothing has to be downloaded.
@@ -162,26 +115,24 @@ fn direct(metadata: &Metadata) -> BTreeMap<String, BTreeSet<String>> {
 fn crates_depend_only_on_lower_layers() {
     let metadata = metadata();
     let direct = direct(&metadata);
-    let may_see: BTreeMap<_, _> = MAY_SEE.into_iter().collect();
     let members = metadata.workspace_packages().into_iter();
     let ours: BTreeSet<_> = members.map(|package| package.name.to_string()).collect();
     for (name, dependencies) in &direct {
-        let allowed = may_see
-            .get(name.as_str())
-            .unwrap_or_else(|| panic!("{name} is missing from MAY_SEE: add it to {}", file!()));
         for dependency in dependencies.intersection(&ours) {
             assert!(
-                allowed.contains(&dependency.as_str()),
+                layer(dependency) < layer(name),
                 "{name} must not depend on {dependency}"
             );
         }
     }
-    for name in may_see.keys() {
-        assert!(
-            direct.contains_key(*name),
-            "{name} is gone from the workspace: remove it here"
-        );
-    }
+    let mut listed = LAYERS.concat();
+    listed.sort_unstable();
+    assert_eq!(Vec::from_iter(direct.keys()), listed);
+}
+
+fn layer(name: &str) -> usize {
+    let found = LAYERS.iter().position(|layer| layer.contains(&name));
+    found.unwrap_or_else(|| panic!("add {name} to LAYERS in {}", file!()))
 }
 
 #[test]
@@ -245,7 +196,7 @@ fn plugins_do_not_depend_on_host_crates() {
         names.contains(&"aedile-plugin"),
         "the lock is that of the guests"
     );
-    for (host, _) in MAY_SEE {
+    for host in LAYERS.concat() {
         assert!(!names.contains(&host), "a guest reaches {host}");
     }
 }

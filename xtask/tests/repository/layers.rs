@@ -1,4 +1,4 @@
-//! Enforces the layering of the top-level modules of `aedile-runtime` and `aedile-admin`.
+//! Enforces the layering of the top-level modules of `aedile-runtime`, `aedile-backup` and `aedile-admin`.
 //!
 //! A module may import only from strictly lower layers, which also rules out cycles.
 //! Test code is exempt, because it shares fixtures across layers.
@@ -9,17 +9,13 @@ use std::path::{Path, PathBuf};
 type Layers = &'static [&'static [&'static str]];
 
 const RUNTIME: Layers = &[
-    &["model"],
-    &["control"],
-    &["backend"],
-    &["archive"],
-    &["admission"],
-    &["guard"],
     &["tasks"],
     &["source", "host"],
     &["scheduler"],
-    &["node", "plan", "trial"],
+    &["node", "plan"],
 ];
+
+const BACKUP: Layers = &[&["catalog"], &["archive"], &["admission"]];
 
 const ADMIN: Layers = &[
     &[
@@ -179,6 +175,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
 #[test]
 fn modules_import_only_lower_layers() {
     check("host/runtime/src", RUNTIME);
+    check("host/backup/src", BACKUP);
     check("host/admin/src", ADMIN);
 }
 
@@ -216,7 +213,7 @@ fn every_form_of_violation_is_detected() {
     for (source, name) in [
         ("use crate::node::Leader;", "node"),
         ("use crate::source::JobSet;", "source"),
-        ("use crate::{model::{a, b as c}, plan::{self}};", "plan"),
+        ("use crate::{tasks::{a, b as c}, plan::{self}};", "plan"),
         ("use super::super::node;", "node"),
         ("use super::{a, super::node};", "node"),
         ("mod inner { use super::super::super::node; }", "node"),
@@ -237,7 +234,7 @@ fn every_form_of_violation_is_detected() {
 #[test]
 fn lower_layers_comments_strings_and_tests_are_allowed() {
     let source = r##"
-        use crate::{guard::Guards, host::notes};
+        use crate::{tasks::TermTasks, host::notes};
         use super::node;
         // crate::node
         pub(crate) const TEXT: [&str; 2] = ["\" crate::node", r#"" crate::node"#];

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aedile_control as control;
 use aedile_ops::controls::STOP_TIMEOUT;
 use aedile_ops::rollout::await_stop_on;
 use aedile_ops::standalone::{Effect, change_notice};
@@ -9,8 +10,8 @@ use aedile_ops::task::{Failure, Task};
 use aedile_ops::{
     Author, Change, Difference, Edit, Editor, Error, Outcome, no_preview, previewed_revision,
 };
+use aedile_runtime::own_heartbeat;
 use aedile_runtime::plan::NotExercised;
-use aedile_runtime::{control, own_heartbeat};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

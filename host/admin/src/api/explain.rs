@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use aedile_control::explain::{Aside, Explained, ObjectHistory, explain};
+use aedile_control::model::runs::deletions;
 use aedile_ops::runs::RunSearch;
-use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
-use aedile_runtime::runs::deletions;
 use aedile_state::ObjectId;
 use axum::extract::State;
 

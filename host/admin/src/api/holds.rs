@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use aedile_control::hold;
+use aedile_control::hold::Hold;
 use aedile_ops::Controls;
-use aedile_runtime::hold::{self, Hold};
 use aedile_state::Registry;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
+use aedile_control::{
+    ClusterReport, HealthState, JobHealth, JobState, WaitReason, Wanted, latest_number,
+};
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{HealthCounts, SchedulePreview};
-use aedile_runtime::control::{ClusterReport, WaitReason, latest_number};
-use aedile_runtime::{HealthState, JobHealth, JobState, Wanted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::{COOL_DOWN, LONGEST_COOL_DOWN, TermStatus, terms};
 use aedile_ops::{Controls, controls};
-use aedile_runtime::control::{COOL_DOWN, LONGEST_COOL_DOWN};
-use aedile_runtime::{TermStatus, terms};
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 

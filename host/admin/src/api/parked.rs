@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use aedile_control::parked::{Asked, ParkedList};
 use aedile_ops::Controls;
-use aedile_runtime::parked::{Asked, ParkedList};
 use axum::extract::State;
 use serde::Deserialize;
 

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aedile_control as control;
+use aedile_control::{
+    ClusterReport, Damaged, Heartbeat, JobHealth, JobReport, Record, RunLimits, RunningSettings,
+};
 use aedile_ops::overview::{Candidate, JobVersions, Version};
 use aedile_ops::runs::HeldRun;
-use aedile_runtime::control::{self, ClusterReport, Damaged, Record, RunningSettings};
-use aedile_runtime::{Heartbeat, JobHealth, JobReport, RunLimits, is_loaded, own_heartbeat};
+use aedile_runtime::{is_loaded, own_heartbeat};
 use axum::extract::{Extension, State};
 use axum::response::Response;
 use serde::Serialize;

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use aedile_backup::archive::why_pending;
 use aedile_clock::UnixMillis;
+use aedile_control::compat::DialectStatus;
+use aedile_control::model::activity::Running;
+use aedile_control::model::{activity, runs};
+use aedile_control::{
+    ClusterReport, Counted, LeaseStatus, ReclaimedTotals, Role, SHARED_LEASE, Status,
+};
 use aedile_log::NodeRecord;
 use aedile_ops::recovery::{BackupStatus, backup_status};
 use aedile_ops::standalone::picomq_arrival;
 use aedile_ops::status::{NodeRole, node_reports};
 use aedile_ops::{HealthCounts, Listing};
-use aedile_runtime::activity::{self, Running};
-use aedile_runtime::archive::why_pending;
-use aedile_runtime::compat::DialectStatus;
-use aedile_runtime::control::{ClusterReport, SHARED_LEASE};
-use aedile_runtime::{Counted, LeaseStatus, ReclaimedTotals, Role, Status, runs};
 use aedile_state::{Mode, RestoreActivation};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use aedile_control::RequestFilter;
 use aedile_ops::Author;
 use aedile_ops::runs::{
     Declared, HeldRun, RequestPage, RequestedRun, Retried, Retry, RunQueue, RunState,
     input_to_repeat, request_page,
 };
 use aedile_ops::standalone::Effect;
-use aedile_runtime::control::RequestFilter;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Extension, Query, State};
 use serde::{Deserialize, Serialize};

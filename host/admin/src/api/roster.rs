@@ -1,6 +1,6 @@
 //! Takes out of an overview what grows with the number of jobs, and seldom changes.
 
-use aedile_runtime::{Problem, RolledBack, Wanted, WantedState};
+use aedile_control::{Problem, RolledBack, Wanted, WantedState};
 use serde::Serialize;
 
 use super::read::Overview;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use aedile_control::Counted;
+use aedile_control::explain::Explained;
+use aedile_control::parked::ParkedList;
 use aedile_ops::keys::{KeyList, KeyValue};
 use aedile_ops::recovery::{Backups, DeletedStreams, Undelete, UndeleteReport};
 use aedile_ops::runs::RequestedRun;
 use aedile_ops::task::{Checked, Explanation, Exported};
 use aedile_ops::{Report, SchedulePreview};
-use aedile_runtime::Counted;
-use aedile_runtime::explain::Explained;
-use aedile_runtime::parked::ParkedList;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::routing::{MethodRouter, get, post};

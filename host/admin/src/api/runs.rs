@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use aedile_control::model::runs::{Choice, Run};
+use aedile_control::{Reclaimed, RunDetail, RunOutcome, RunTrigger};
 use aedile_log::RunRecord;
 use aedile_ops::runs::RunSearch;
-use aedile_runtime::runs::{Choice, Run};
-use aedile_runtime::{Reclaimed, RunDetail, RunOutcome, RunTrigger};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::{Deserialize, Serialize};

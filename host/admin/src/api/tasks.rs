@@ -166,7 +166,7 @@ pub(super) struct PassPlan {
     #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schema(inline))]
     plan: aedile_runtime::Plan,
-    reclaimed: aedile_runtime::Reclaimed,
+    reclaimed: aedile_control::Reclaimed,
     /// What the plugins that use SQL or HTTP say in their first tick.
     #[cfg_attr(feature = "openapi", schema(inline))]
     reports: Vec<aedile_runtime::plan::TickReport>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_ops::task::Task;
-use aedile_runtime::usage::{Usage, latest};
+use aedile_picomq::usage::{Usage, latest};
 use axum::extract::State;
 use serde::Serialize;
 

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use aedile_control::{
+    HealthState, JobHealth, JobReport, JobState, ReclaimedTotals, Role, Uncommitted,
+};
 use aedile_engine::series;
 use aedile_log::LogHealth;
-use aedile_runtime::control::Uncommitted;
-use aedile_runtime::{
-    HealthState, JobHealth, JobReport, JobState, ReclaimedTotals, Role, archive_health,
-    are_parts_blocked,
-};
+use aedile_runtime::{archive_health, are_parts_blocked};
 
 use super::page::Page;
 use super::process;
@@ -50,7 +49,7 @@ fn flag(holds: bool) -> f64 {
     f64::from(u8::from(holds))
 }
 
-fn lease(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
+fn lease(app: &AppState, status: &aedile_control::Status, page: &mut Page) {
     let held = status.role == Role::Holder;
     page.one("aedile_lease_held", flag(held));
     page.one("aedile_lease_epoch", status.epoch as f64);
@@ -201,7 +200,7 @@ fn jobs(jobs: &[JobHealth], now: i64, page: &mut Page) {
     }
 }
 
-fn backup(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
+fn backup(app: &AppState, status: &aedile_control::Status, page: &mut Page) {
     let Some(backup) = archive_health(&app.observer, status) else {
         return;
     };
@@ -238,7 +237,7 @@ fn reclaimed(app: &AppState, page: &mut Page) {
     }
 }
 
-fn backlog(app: &AppState, status: &aedile_runtime::Status, page: &mut Page) {
+fn backlog(app: &AppState, status: &aedile_control::Status, page: &mut Page) {
     let view = app.observer.log().view();
     let oldest = app.oldest();
     let now = app.database_now();

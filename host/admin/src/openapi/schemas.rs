@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn inlined_enums_options_and_tuples_keep_their_constraints() {
         let mut schemas = Schemas::default();
-        schemas.add::<aedile_runtime::Status>();
+        schemas.add::<aedile_control::Status>();
         let fields = &schemas.into_json()["Status"]["properties"];
         assert_eq!(fields["role"]["type"], "string");
         assert_eq!(fields["undelete_window"]["type"], json!(["object", "null"]));
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_struct_with_a_flattened_enum_becomes_one_closed_object() {
         let mut schemas = Schemas::default();
-        schemas.add::<aedile_runtime::JobReport>();
+        schemas.add::<aedile_control::JobReport>();
         let wanted = &schemas.into_json()["Wanted"];
         assert_eq!(wanted["additionalProperties"], false);
         assert_eq!(

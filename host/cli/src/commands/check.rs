@@ -1,11 +1,13 @@
 //! `aedile check`: validates the configuration, runs the cluster checks and prints the findings.
 
+use aedile_control::RuntimeOptions;
 use aedile_ops::check::{self, Finding, Findings, NodeSettings, Severity};
 use aedile_ops::task::Checked;
 use aedile_ops::{ErrorKind, describe};
-use aedile_runtime::{DatabaseAccess, RuntimeOptions};
+use aedile_outbound::DatabaseAccess;
 
-use crate::commands::{self, run::runtime_options};
+use crate::commands::run::runtime_options;
+use crate::commands::{self};
 use crate::config::{Config, ConfigError, misspelt_variables};
 use crate::exit::Exit;
 use crate::output::style::Style;

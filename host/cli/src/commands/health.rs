@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_control::{HealthState, JobHealth};
 use aedile_ops::runs::HeldRun;
-use aedile_runtime::{HealthState, JobHealth};
 
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};

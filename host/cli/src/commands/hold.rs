@@ -1,19 +1,18 @@
 //! `aedile hold`: protects objects and streams from deletion.
 
+use aedile_control::hold::{Hold, Target, holds};
 use aedile_ops::controls::{Held, Released};
 use aedile_ops::{Author, Error};
-use aedile_runtime::hold::{Hold, Target, holds};
 use aedile_state::{ObjectId, Registry, State};
 use serde::Serialize;
 
-use crate::commands;
 use crate::commands::control::author;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
 use crate::output::{self, format};
-use crate::settings;
+use crate::{commands, settings};
 
 /// The JSON output of `hold add` and `hold rm`.
 #[derive(Serialize)]

@@ -1,9 +1,8 @@
 //! Lets a command describe the running cluster instead of a node with its own configuration.
 
+use aedile_control::{NodeConfig, RuntimeOptions};
 use aedile_log::Reader;
 use aedile_ops::in_force::Nodes;
-use aedile_runtime::RuntimeOptions;
-use aedile_runtime::control::NodeConfig;
 
 use crate::config::Config;
 use crate::settings::{self, Setting};

@@ -5,6 +5,7 @@ pub(crate) mod bench;
 pub(crate) mod check;
 pub(crate) mod confirm;
 pub(crate) mod control;
+pub(crate) mod demo;
 pub(crate) mod dialect;
 pub(crate) mod explain;
 mod health;
@@ -35,11 +36,11 @@ mod watch;
 
 use std::sync::Arc;
 
+use aedile_backup::admission::Refusal;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_log::{NodeRecord, Reader, View, following};
 use aedile_ops::Cluster;
 use aedile_ops::overview::Overview;
-use aedile_runtime::admission::Refusal;
 use aedile_state::State;
 
 use crate::config::Config;
@@ -154,6 +155,6 @@ fn database(config: &Config) -> anyhow::Result<Cluster> {
 
 /// Parses the status in a node's heartbeat row. Returns `None` if another version wrote it
 /// in an unknown format.
-pub(crate) fn node_status(record: &NodeRecord) -> Option<aedile_runtime::Status> {
+pub(crate) fn node_status(record: &NodeRecord) -> Option<aedile_control::Status> {
     serde_json::from_value(record.status.clone()).ok()
 }

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use aedile_control::parked::{Asked, ParkedList, is_conflict};
 use aedile_ops::Author;
-use aedile_runtime::parked::{Asked, ParkedList, is_conflict};
 use aedile_state::{ObjectId, State};
 use serde::Serialize;
 

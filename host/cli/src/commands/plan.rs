@@ -1,13 +1,14 @@
 //! `aedile plan`: what a pass would do now. Writes nothing.
 
-use aedile_ops::Node;
-use aedile_ops::{Listing, Subject};
+use aedile_control::Reclaimed;
+use aedile_ops::{Listing, Node, Subject};
+use aedile_runtime::Plan;
 use aedile_runtime::plan::{LeftObject, PlanTotals, PlannedCommand, PlannedPass};
-use aedile_runtime::{Plan, Reclaimed};
 
 use crate::commands::in_force::InForce;
 use crate::commands::proposed::{CALL, Proposed};
-use crate::commands::{self, LISTED, METADATA_COMMAND, run::runtime_options};
+use crate::commands::run::runtime_options;
+use crate::commands::{self, LISTED, METADATA_COMMAND};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;

@@ -4,11 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::{ClusterReport, JobHealth, JobReport};
 use aedile_engine::{Engine, EngineOptions, Grant, Inspection, Kind};
 use aedile_ops::overview::Overview;
 use aedile_ops::{Subject, format, listed_jobs};
-use aedile_runtime::control::ClusterReport;
-use aedile_runtime::{JobHealth, JobReport};
 use anyhow::Context;
 use serde::Serialize;
 use serde_json::json;

@@ -7,12 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aedile_admin::Listener;
+use aedile_control::{Outcome, Reclaimed, RuntimeOptions, StopProgress};
 use aedile_ops::{Listing, Logins, Node, Subject};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::{
-    Observer, Outcome, Parts, PassReport, Reclaimed, Runtime, RuntimeOptions, StopProgress,
-    run_pass,
-};
+use aedile_runtime::{Observer, Parts, PassReport, Runtime, run_pass};
 use aedile_storage::{StorageUri, StoreOptions};
 use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +66,7 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
         quotas: config.quotas()?,
         heartbeat: config.heartbeat()?.unwrap_or(defaults.heartbeat),
         #[cfg(feature = "simulation")]
-        seed: crate::simulation::process().map(|process| aedile_runtime::nonce(&process.clock())),
+        seed: crate::simulation::process().map(|process| aedile_control::nonce(&process.clock())),
         ..defaults
     };
     options.validate()?;
@@ -424,7 +422,7 @@ fn left(title: &str, objects: &[LeftObject]) {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::PassTotals;
+    use aedile_control::PassTotals;
 
     use super::*;
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_control::model::activity;
+use aedile_control::model::activity::{LogLine, Running};
+use aedile_control::model::runs::{Choice, Run};
+use aedile_control::{Items, Reclaimed, RunDetail, RunTrigger};
 use aedile_log::{LogError, Reader, RunHistory, RunRecord};
 use aedile_ops::runs::{RunSearch, known_jobs};
 use aedile_ops::{Listing, Subject};
-use aedile_runtime::activity::{self, LogLine, Running};
-use aedile_runtime::runs::{Choice, Run};
-use aedile_runtime::{Items, Reclaimed, RunDetail, RunTrigger};
 use serde_json::{Value, json};
 
 use crate::commands::{self, LISTED};
@@ -40,7 +41,7 @@ fn outcome(run: &RunRecord) -> String {
 
 /// [`outcome`] in the colour of a success or a failure.
 pub(super) fn styled_outcome(run: &RunRecord, style: Style) -> String {
-    if aedile_runtime::runs::failed(run) {
+    if aedile_control::model::runs::failed(run) {
         style.bad(&outcome(run))
     } else {
         style.good(&outcome(run))
@@ -190,7 +191,7 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool, listing:
         .take(running.len())
         .for_each(|line| output::line(&line));
     for (run, line) in runs.iter().zip(lines) {
-        let failed = aedile_runtime::runs::failed(run);
+        let failed = aedile_control::model::runs::failed(run);
         output::line(&if failed { style.bad(&line) } else { line });
     }
     if more {

@@ -4,11 +4,12 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 
-use aedile_sql::run_sqlite_script;
+use aedile_connect::run_sqlite_script;
 
 use crate::config::ConfigError;
 use crate::exit::Exit;
-use crate::output::{self, style::Style};
+use crate::output::style::Style;
+use crate::output::{self};
 
 const DATABASE: &str = "app.db";
 const SCRIPT: &str = include_str!("../../sample/app.sql");

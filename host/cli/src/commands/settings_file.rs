@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use aedile_control::{JobSpec, RunLimits};
 use aedile_ops::{Deploy, FileSettings, default_run_limits};
 use aedile_runtime::source::SettingsFile;
-use aedile_runtime::{JobSpec, RunLimits};
 
 use crate::config::{Config, ConfigError, Source};
 use crate::settings;

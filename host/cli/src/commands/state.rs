@@ -1,7 +1,7 @@
 //! `aedile state`: a summary of the metadata.
 
+use aedile_control::Counted;
 use aedile_ops::{Listing, Subject};
-use aedile_runtime::Counted;
 
 use crate::config::Config;
 use crate::exit::Exit;

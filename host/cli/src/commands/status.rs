@@ -2,10 +2,9 @@
 
 use std::cmp::Reverse;
 
+use aedile_control::{HealthState, JobReport, JobState, Origin, Role, Status, Wanted, WantedState};
 use aedile_ops::status::{ClusterStatus, NodeReport, NodeRole};
 use aedile_ops::{Subject, describe_counts};
-use aedile_runtime::Origin;
-use aedile_runtime::{HealthState, JobReport, JobState, Role, Status, Wanted, WantedState};
 use aedile_storage::Store;
 
 use crate::commands::{self, LISTED, SHARED_LEASE, health, in_force, lease, watch};
@@ -465,7 +464,7 @@ fn deployed(status: &Status, lines: &mut Vec<String>) {
                 plugin.name
             ));
             if let Some(reason) = awaits_promotion {
-                let awaited = aedile_runtime::control::awaited_promotion(&plugin.name, reason);
+                let awaited = aedile_control::awaited_promotion(&plugin.name, reason);
                 lines.push(format!(
                     "job {}: the canary waits for {awaited}",
                     plugin.name

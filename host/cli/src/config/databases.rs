@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use aedile_connect::DatabaseUrl;
 use aedile_engine::value::duration_warning;
-use aedile_runtime::{DatabaseAccess, DatabaseEntry, database_urls};
-use aedile_sql::DatabaseUrl;
+use aedile_outbound::{DatabaseAccess, DatabaseEntry, database_urls};
 
 use super::tables::{PLUGINS, Section, Table, reason_of};
 use super::{Config, ConfigError, path};
@@ -86,7 +86,7 @@ impl Config {
             }
             for (&key, (text, source)) in table {
                 let found = match (key, urls.get(name)) {
-                    (URL, Some(url)) => aedile_sql::url_warnings(url),
+                    (URL, Some(url)) => aedile_connect::url_warnings(url),
                     _ => Vec::from_iter(duration_warning(text)),
                 };
                 let place = SECTION.place(name, key, source);

@@ -3,8 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use aedile_runtime::GcOptions;
-use aedile_runtime::OrphanOptions;
+use aedile_control::{GcOptions, OrphanOptions};
 
 use super::{Config, ConfigError};
 use crate::settings::{self, Setting};

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use aedile_runtime::JobSpec;
-use aedile_runtime::control::module_of;
+use aedile_control::{JobSpec, module_of};
 use aedile_storage::typo_distance;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

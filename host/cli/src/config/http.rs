@@ -1,7 +1,6 @@
 //! The settings of the plugins' HTTP requests.
 
-use aedile_runtime::HttpAccess;
-use aedile_runtime::{HttpProxy, set_http_proxy};
+use aedile_outbound::{HttpAccess, HttpProxy, set_http_proxy};
 
 use super::{Config, ConfigError};
 use crate::settings;

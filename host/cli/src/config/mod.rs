@@ -27,23 +27,22 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
+pub(crate) use admin::Admin;
+use aedile_control::{Builtin, JobSpec, Quotas};
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
-use aedile_runtime::{Builtin, JobSpec, Quotas, SecretAccess, Services};
+use aedile_outbound::{SecretAccess, Services};
 use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-
-pub(crate) use admin::Admin;
 pub(crate) use error::ConfigError;
 pub(crate) use file::nearest;
 pub(crate) use machine::FOLDER_VARIABLE;
-pub(crate) use source::Source;
-pub(crate) use time::parse_timestamp;
-
 use machine::{ServiceFiles, Variables};
+pub(crate) use source::Source;
 use tables::Tables;
+pub(crate) use time::parse_timestamp;
 
 use crate::settings::{self, Setting};
 use crate::{builtins, secrets};

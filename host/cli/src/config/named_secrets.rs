@@ -1,7 +1,7 @@
 //! The secrets that plugins may read: `[secrets.NAME]` and `AEDILE_SECRETS_NAME_KEY`.
 
 use aedile_engine::credentials::MASK;
-use aedile_runtime::SecretEntry;
+use aedile_outbound::SecretEntry;
 
 use super::tables::{PLUGINS, Section, Table, reason_of};
 use super::{Config, ConfigError, path};

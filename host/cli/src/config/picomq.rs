@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::io::Read as _;
 
-use aedile_runtime::{PicomqApi, RuntimeError};
+use aedile_control::RuntimeError;
+use aedile_outbound::PicomqApi;
 
 use super::{Config, ConfigError};
 use crate::settings;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use aedile_runtime::{DatabaseEntry, RuntimeError, check_secret_name};
+use aedile_control::RuntimeError;
+use aedile_outbound::{DatabaseEntry, check_secret_name};
 
 use super::{ConfigError, Source, databases, named_secrets, nearest};
 

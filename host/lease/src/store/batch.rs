@@ -3,7 +3,7 @@
 //! While the shared row is frozen, every named lease reads as frozen and cannot be acquired
 //! or renewed.
 
-use aedile_sql::{Literal, Syntax};
+use aedile_connect::{Literal, Syntax};
 
 use super::statements::{Dialect, Statements};
 use super::{Session, StoreError, to_column};

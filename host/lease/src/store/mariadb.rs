@@ -3,8 +3,7 @@
 //! Each request is one text query, because the driver cannot prepare multiple statements.
 //! Each statement autocommits, so a failure never leaves a transaction open.
 
-use aedile_sql::with_remedy;
-use aedile_sql::{MysqlServer, Syntax, mariadb};
+use aedile_connect::{MysqlServer, Syntax, mariadb, with_remedy};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 use sqlx::{AssertSqlSafe, Row as _};

@@ -16,12 +16,11 @@ mod statements;
 use std::sync::Arc;
 
 use aedile_clock::SystemClock;
-use aedile_sql::DatabaseUrl;
+use aedile_connect::DatabaseUrl;
 use async_trait::async_trait;
 
 use crate::protocol::{Reply, Request, Row};
-use crate::url;
-use crate::{LeaseError, LeaseOptions};
+use crate::{LeaseError, LeaseOptions, url};
 
 /// Makes connections.
 #[async_trait]

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_sql::{PostgresServer, PostgresUrl, Syntax, with_remedy};
+use aedile_connect::{PostgresServer, PostgresUrl, Syntax, with_remedy};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
 use sqlx::{Acquire as _, AssertSqlSafe, Connection as _, Row as _};

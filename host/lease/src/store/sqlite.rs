@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use aedile_sql::{Syntax, sqlite};
+use aedile_connect::{Syntax, sqlite};
 use async_trait::async_trait;
 use sqlx::query::Query;
 use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteConnection};

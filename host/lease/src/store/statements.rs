@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_sql::{Literal, Syntax};
+use aedile_connect::{Literal, Syntax};
 
 use crate::LeaseName;
 use crate::protocol::{Claim, Request};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
-use aedile_sql::{DatabaseUrl, PostgresUrl};
+use aedile_connect::{DatabaseUrl, PostgresUrl};
 use sqlx::mysql::MySqlConnection;
 use sqlx::postgres::PgConnection;
 use sqlx::sqlite::SqliteConnection;
@@ -52,7 +52,7 @@ impl RawConnection {
         let connection = match url.address() {
             // As durable as the log's own connections.
             DatabaseUrl::Sqlite(path) => {
-                let options = aedile_sql::sqlite::writable(path);
+                let options = aedile_connect::sqlite::writable(path);
                 options.connect().await.map(Connection::Sqlite)
             }
             DatabaseUrl::Mariadb(server) => server.connect().await.map(Connection::Mariadb),
@@ -129,6 +129,6 @@ async fn connect_postgres(url: &PostgresUrl) -> Result<PgConnection, sqlx::Error
 fn refused(url: &str, error: &sqlx::Error) -> LogError {
     LogError::Unreachable {
         url: url.to_owned(),
-        reason: aedile_sql::with_remedy(error),
+        reason: aedile_connect::with_remedy(error),
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
-use aedile_sql::Syntax;
+use aedile_connect::Syntax;
 use async_trait::async_trait;
 use sqlx::{AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Executor, Row as _, Type};
 
@@ -193,7 +193,8 @@ macro_rules! change {
     }};
 }
 
-pub(super) use {change, fetch_rows};
+pub(super) use change;
+pub(super) use fetch_rows;
 
 #[async_trait]
 impl<S> SqlBackend for S

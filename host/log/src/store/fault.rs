@@ -1,7 +1,6 @@
 //! Classifies driver errors.
 
-use aedile_sql::mariadb;
-use aedile_sql::{metadata_message, with_remedy};
+use aedile_connect::{mariadb, metadata_message, with_remedy};
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 

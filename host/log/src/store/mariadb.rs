@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::{Literal, MysqlServer, Syntax, mariadb, mariadb_name};
+use aedile_connect::{Literal, MysqlServer, Syntax, mariadb, mariadb_name};
 use async_trait::async_trait;
 use sqlx::mysql::{MySqlConnection, MySqlQueryResult, MySqlRow};
 use sqlx::{AssertSqlSafe, FromRow, Row as _};

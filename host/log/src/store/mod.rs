@@ -20,8 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
-use aedile_sql::DatabaseUrl;
+use aedile_connect::DatabaseUrl;
 use async_trait::async_trait;
+pub(crate) use fault::{Classified, classify};
+pub(crate) use position::{Anchor, Bounds, Fingerprint, Position};
 
 use crate::excerpt::Excerpt;
 use crate::health::HealthStore;
@@ -29,9 +31,6 @@ use crate::history::HistoryStore;
 use crate::records::{DivergenceRecord, LeaseRecord, NodeRecord};
 use crate::schema::Table;
 use crate::{Fence, LogError, LogOptions, MetaUrl, Verification};
-
-pub(crate) use fault::{Classified, classify};
-pub(crate) use position::{Anchor, Bounds, Fingerprint, Position};
 
 /// Whether a connection may write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aedile_clock::{Elapsed, SharedClock};
-use aedile_sql::with_remedy;
+use aedile_connect::with_remedy;
 use sqlx::{Connection, Database};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -389,4 +389,5 @@ macro_rules! run_idempotent {
     };
 }
 
-pub(super) use {run_idempotent, run_once};
+pub(super) use run_idempotent;
+pub(super) use run_once;

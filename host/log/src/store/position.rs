@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
-use aedile_sql::{Literal, Syntax};
+use aedile_connect::{Literal, Syntax};
 use aedile_state::codec;
 
 use super::Append;

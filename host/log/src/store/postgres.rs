@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::{Literal, PostgresSession, PostgresUrl, Syntax, postgres_names};
+use aedile_connect::{Literal, PostgresSession, PostgresUrl, Syntax, postgres_names};
 use async_trait::async_trait;
 use sqlx::postgres::{PgConnection, PgQueryResult, PgRow};
 use sqlx::{AssertSqlSafe, Executor as _, FromRow, Row as _};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
-use aedile_sql::{Syntax, sqlite, sqlite_names};
+use aedile_connect::{Syntax, sqlite, sqlite_names};
 use async_trait::async_trait;
 use sqlx::query::QueryAs;
 use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteQueryResult, SqliteSynchronous};

@@ -1,7 +1,7 @@
 //! Encodes a statement and its parameters for each database.
 
 use aedile_clock::UnixMillis;
-use aedile_sql::{Literal, Syntax, substitute};
+use aedile_connect::{Literal, Syntax, substitute};
 use sqlx::{Arguments as _, AssertSqlSafe, Database, Encode, Type};
 
 use super::to_column;

@@ -1,12 +1,13 @@
 //! Says what a draft changes for the live version, and writes it.
 
 use aedile_clock::{Mutant, mutant};
-use aedile_log::{HealthRows, HealthTable};
-use aedile_runtime::control::{
-    self, Action, ControlError, KnownFacts, Record, Repetition, Revision, Versions, WriteOptions,
+use aedile_control as control;
+use aedile_control::{
+    Action, ControlError, KnownFacts, Record, Repetition, Revision, Versions, WriteOptions,
     WriteOutcome, inherit_last_run, last_begun_time, last_run_time, missing_grants,
     record_cancellations, requested_grants, write_keys, write_revision,
 };
+use aedile_log::{HealthRows, HealthTable};
 
 use crate::change::module_use::Reservation;
 use crate::change::repeats;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use aedile_runtime::control::{self, Action, Record, Revision, is_pruning};
+use aedile_control as control;
+use aedile_control::{Action, Record, Revision, is_pruning};
 use aedile_state::State;
 
 use crate::change::revoke::KEY_PREFIX;
@@ -219,7 +220,7 @@ fn changed_keys(one: &Record, other: &Record) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::control::ModuleRef;
+    use aedile_control::ModuleRef;
 
     use super::*;
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use aedile_engine::{EngineOptions, Grant};
-use aedile_runtime::RunLimits;
-use aedile_runtime::archive::{Lineage, REHEARSAL};
-use aedile_runtime::control::{
-    self, Action, ModuleRef, Record, Schedule, instance_name, instance_of, state_version,
+use aedile_backup::archive::{Lineage, REHEARSAL};
+use aedile_control as control;
+use aedile_control::{
+    Action, ModuleRef, Record, RunLimits, Schedule, instance_name, instance_of, state_version,
     waiting_runs,
 };
+use aedile_engine::{EngineOptions, Grant};
 use aedile_storage::Store;
 use aedile_supply::{Bundle, SupplyError, check_signature_text, sha256_hex};
 

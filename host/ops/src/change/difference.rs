@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aedile_runtime::control::Record;
+use aedile_control::Record;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -93,7 +93,7 @@ fn flatten(path: String, value: Value, map: &mut BTreeMap<String, Value>) {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::control::{Action, ModuleRef, Record};
+    use aedile_control::{Action, ModuleRef, Record};
 
     use super::*;
 

@@ -1,13 +1,14 @@
 //! Derives a plugin's next revision from its live version and its candidate.
 
 use aedile_clock::{Mutant, SharedClock, mutant};
-use aedile_log::Log;
-use aedile_runtime::control::{
-    self, Action, ChangeError, ControlError, Current, KnownFacts, Record, Repetition, RequestedRun,
-    RetriedRun, Revision, RunStage, UnfinishedRun, force_new_run, is_job_name, requested_grants,
-    run_in_doubt, submit_run, waiting_runs, write_keys,
+use aedile_control as control;
+use aedile_control::{
+    Action, ChangeError, ControlError, Current, JobSpec, KnownFacts, Record, Repetition,
+    RequestedRun, RetriedRun, Revision, RunLimits, RunStage, UnfinishedRun, force_new_run,
+    is_job_name, requested_grants, run_in_doubt, submit_run, waiting_runs, write_keys,
 };
-use aedile_runtime::{DatabaseAccess, JobSpec, RunLimits};
+use aedile_log::Log;
+use aedile_outbound::DatabaseAccess;
 
 use crate::change::nodes::LiveNodes;
 use crate::change::report::{VersionRole, added_destructive};

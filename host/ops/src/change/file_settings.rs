@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use aedile_control as control;
+use aedile_control::{Action, JobSpec, ModuleRef, Record, instance_of};
 use aedile_engine::Grant;
-use aedile_runtime::JobSpec;
-use aedile_runtime::control::{self, Action, ModuleRef, Record, instance_of};
 use aedile_state::PICOMQ_PREFIXES;
 
 use crate::change::revoke::KEY_PREFIX;

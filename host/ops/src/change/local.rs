@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::{ChangeError, Heartbeat, JobState, Status, latest_leader};
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::ChangeError;
-use aedile_runtime::{Heartbeat, JobState, Status, latest_leader};
 
 use crate::Error;
 use crate::change::rollout::live;

@@ -27,8 +27,8 @@ pub(crate) mod settings;
 pub(crate) mod unconfigured;
 pub(crate) mod validate;
 
+use aedile_control::Record;
 use aedile_log::Log;
-use aedile_runtime::control::Record;
 
 use crate::change::deploy::Upload;
 use crate::change::difference::dropped_keys;

@@ -3,9 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use aedile_clock::Workers;
+use aedile_control::{ModuleRef, Record, RunLimits, StoredModule, instance_of, module_of};
 use aedile_engine::{Engine, Inspection, LoadError, Plugin, check_deployable};
-use aedile_runtime::RunLimits;
-use aedile_runtime::control::{ModuleRef, Record, StoredModule, instance_of, module_of};
 use aedile_supply::{Trust, Verdict};
 
 use crate::change::validate::validate;

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_control as control;
+use aedile_control::{delete_keys, nonce, write_keys};
 use aedile_log::Log;
-use aedile_runtime::control::{delete_keys, write_keys};
-use aedile_runtime::{control, nonce};
 use aedile_state::{Command, State};
 
 use crate::Error;

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use aedile_control::{Heartbeat, JobReport, JobState, ListedService, NodeConfig, Origin};
 use aedile_engine::Grant;
 use aedile_log::{Log, NodeRecord};
-use aedile_runtime::Origin;
-use aedile_runtime::control::{ListedService, NodeConfig};
-use aedile_runtime::{Heartbeat, JobReport, JobState};
 
 use crate::Error;
 use crate::change::local;

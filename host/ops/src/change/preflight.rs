@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use aedile_control::{GcOptions, Record, RuntimeOptions, grant_command, missing_grants};
 use aedile_engine::Grant;
 use aedile_log::{Log, Reader, View};
-use aedile_runtime::GcOptions;
-use aedile_runtime::control::{Record, grant_command, missing_grants};
+use aedile_outbound::Services;
 use aedile_runtime::plan::{Preflight, PreflightCause, PreflightParts, preflight_with};
-use aedile_runtime::{Candidate, PreflightError, RuntimeOptions, Services};
+use aedile_runtime::{Candidate, PreflightError};
 
 use crate::change::decisions::{History, Lack};
 use crate::change::deploy::Upload;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use aedile_log::Log;
-use aedile_runtime::control::{
+use aedile_control::{
     Action, Record, grant_command, missing_grants, reconfigures_effects, requested_grants,
 };
+use aedile_log::Log;
 use aedile_runtime::plan::{Preflight, PreflightCause};
 
 use crate::change::deploy::Upload;
@@ -118,7 +118,7 @@ async fn preflight(
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::control::ModuleRef;
+    use aedile_control::ModuleRef;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::num::NonZeroU64;
 
+use aedile_control::Prune;
 use aedile_log::Log;
-use aedile_runtime::control::Prune;
 
 use crate::change::{local, rollout};
 use crate::connection::with_log;

@@ -1,7 +1,7 @@
 //! Reports the runs that may have committed.
 
-use aedile_runtime::control;
-use aedile_runtime::control::{Doubt, RunStage, UnfinishedRun, UnsettledRun, retry_advice};
+use aedile_control as control;
+use aedile_control::{Doubt, RunStage, UnfinishedRun, UnsettledRun, retry_advice};
 use aedile_state::State;
 
 /// How long `status` and `check` report a loss of commits, or a run whose outcome is unknown.
@@ -87,8 +87,7 @@ pub(crate) fn advice_in_doubt(state: &State, plugin: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::JobSpec;
-    use aedile_runtime::control::Record;
+    use aedile_control::{JobSpec, Record};
     use aedile_state::Command;
     use serde_json::{Value, json};
 

@@ -1,10 +1,10 @@
 //! The result of a change.
 
+use aedile_control::{ModuleRef, PREPARED_WRITES, Record, RunLimits, instance_of, module_of};
 use aedile_engine::Grant;
 use aedile_engine::credentials::keys_with_tokens;
-use aedile_runtime::control::{ModuleRef, Record, instance_of, module_of};
+use aedile_runtime::Plan;
 use aedile_runtime::plan::{DataSource, NotExercised, Preflight, TickReport};
-use aedile_runtime::{PREPARED_WRITES, Plan, RunLimits};
 use serde::Serialize;
 
 use crate::inspect::listing::Listing;

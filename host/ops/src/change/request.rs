@@ -1,7 +1,7 @@
 //! Requests to change a plugin.
 
 use aedile_builtins::jobs;
-use aedile_runtime::control::instance_name;
+use aedile_control::instance_name;
 use serde::{Deserialize, Serialize};
 
 use crate::change::module::{Location, builtin_job};
@@ -163,7 +163,8 @@ impl Import {
 
 pub(crate) mod base64_bytes {
     use base64::prelude::{BASE64_STANDARD, Engine as _};
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&BASE64_STANDARD.encode(bytes))

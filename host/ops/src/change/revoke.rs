@@ -1,8 +1,8 @@
 //! Takes rights away, and finds those that remain although the operator may have meant them too.
 
 use aedile_clock::{Mutant, mutant};
+use aedile_control::Record;
 use aedile_engine::Grant;
-use aedile_runtime::control::Record;
 
 use crate::{Error, Grants};
 
@@ -73,7 +73,7 @@ impl Remaining {
 
 #[cfg(test)]
 mod tests {
-    use aedile_runtime::control::{Action, ModuleRef};
+    use aedile_control::{Action, ModuleRef};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Drafts and checks an operator's rollback.
 
-use aedile_runtime::control::{self, Action, Record, grant_command, missing_grants};
-use aedile_runtime::control::{knows_state, state_version};
+use aedile_control as control;
+use aedile_control::{Action, Record, grant_command, knows_state, missing_grants, state_version};
 
 use crate::change::deploy::Upload;
 use crate::change::preflight::try_once;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aedile_runtime::control::{self, ModuleRef, Record, last_begun_time, last_in_force, module_of};
-use aedile_runtime::{DatabaseAccess, mysql_schema};
+use aedile_control as control;
+use aedile_control::{ModuleRef, Record, last_begun_time, last_in_force, module_of};
+use aedile_outbound::{DatabaseAccess, mysql_schema};
 use aedile_state::State;
 use serde_json::{Value, json};
 

@@ -1,8 +1,7 @@
 //! Refuses a schedule that would run a job at times that nobody has chosen.
 
 use aedile_builtins::find_job;
-use aedile_runtime::control::{Record, Schedule, module_of};
-use aedile_runtime::cron_warning;
+use aedile_control::{Record, Schedule, cron_warning, module_of};
 use aedile_supply::sha256_hex;
 
 use crate::Error;

@@ -1,6 +1,6 @@
 //! Drafts a change of settings, and has the modules of the live version and the candidate validate it.
 
-use aedile_runtime::control::{Action, ModuleRef, Record};
+use aedile_control::{Action, ModuleRef, Record};
 use aedile_runtime::source::{LoadFault, Persistence};
 
 use crate::change::difference::dropped_keys;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::{JobSpec, LimitChanges, SHARED_LEASE, Schedule};
 use aedile_engine::{Grant, UnknownGrant, value};
-use aedile_runtime::JobSpec;
-use aedile_runtime::control::{self, LimitChanges, SHARED_LEASE, Schedule};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
@@ -117,7 +117,7 @@ impl Settings {
         let interval = bounded(&self.every, MIN_INTERVAL_MS).map_err(Error::setting("every"))?;
         let jitter = bounded(&self.jitter, 0).map_err(Error::setting("jitter"))?;
         if let Some(cron) = &self.cron {
-            aedile_runtime::check_cron(cron).map_err(Error::setting("cron"))?;
+            aedile_control::check_cron(cron).map_err(Error::setting("cron"))?;
         }
         let on_demand = self.on_demand == Some(true);
         let modes = [interval.is_some(), self.cron.is_some(), on_demand];

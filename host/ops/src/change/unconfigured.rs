@@ -1,8 +1,8 @@
 //! Configures the built-in plugins that nodes do not load until they have rules.
 
+use aedile_control as control;
+use aedile_control::{Builtin, JobSpec, ModuleRef, Record};
 use aedile_engine::Grant;
-use aedile_runtime::control::{self, ModuleRef, Record};
-use aedile_runtime::{Builtin, JobSpec};
 
 use crate::change::report::added_destructive;
 use crate::node::review;

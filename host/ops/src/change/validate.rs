@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use aedile_clock::Workers;
+use aedile_control::{JobSpec, Record, check_declared_lease};
 use aedile_engine::credentials::{conceal, key_with_copied_mask};
 use aedile_engine::{Engine, Inspection, LoadError, Plugin, TickEnd};
-use aedile_runtime::JobSpec;
-use aedile_runtime::control::{Record, check_declared_lease};
 
 use crate::change::schema;
 use crate::{Cluster, Error, format};

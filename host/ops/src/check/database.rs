@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
+use aedile_connect::login_warning;
+use aedile_control::compat::{DialectStatus, LeasePolicy, picomq_lease};
+use aedile_control::{LeaseStatus, SHARED_LEASE};
 use aedile_log::{
     Backend, IndexState, LogError, LogErrorKind, MetaUrl, Reader, Verification, View,
     activity_table, health_table, write_obstacle,
 };
-use aedile_runtime::LeaseStatus;
-use aedile_runtime::compat::{DialectStatus, LeasePolicy, picomq_lease};
-use aedile_runtime::control::SHARED_LEASE;
-use aedile_sql::login_warning;
 use aedile_state::Mode;
 
 use super::{Findings, NodeSettings, health, latency, leader, privileges, schedules};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
+use aedile_connect::{Exposure, Grantee, Grants, Privileges, TableAccess, other_roles};
 use aedile_log::TableState;
-use aedile_sql::{Exposure, Grantee, Grants, Privileges, TableAccess, other_roles};
 use aedile_state::Mode;
 
 use super::Findings;

@@ -1,8 +1,8 @@
 //! Warns of failing and late jobs, lost commits and unsettled runs. They never fail the check, because
 //! they keep no node from starting.
 
+use aedile_control::{HealthState, LeaseStatus};
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::{HealthState, LeaseStatus};
 use aedile_state::State;
 
 use super::{Findings, services};

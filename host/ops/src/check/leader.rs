@@ -1,8 +1,7 @@
 //! Warns if nodes are running, but none of them can lead.
 
+use aedile_control::{Heartbeat, LeaseStatus, Role, SHARED_LEASE};
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::control::SHARED_LEASE;
-use aedile_runtime::{Heartbeat, LeaseStatus, Role};
 
 use super::Findings;
 use super::database::LEASE;

@@ -22,13 +22,12 @@ use std::error::Error as StdError;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::{Builtin, RuntimeOptions};
 use aedile_engine::Manifest;
 use aedile_log::{DialectOptions, MetaUrl};
-use aedile_runtime::Builtin;
-use aedile_runtime::{RuntimeOptions, Services};
+use aedile_outbound::Services;
 use aedile_storage::StorageUri;
 use serde::Serialize;
-
 pub use storage::log_store_properties;
 
 use crate::inspect::listing::{Listing, Subject};

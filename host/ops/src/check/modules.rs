@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use aedile_runtime::control::{self, ModuleRef, StoredModule, Versions};
+use aedile_control as control;
+use aedile_control::{ModuleRef, StoredModule, Versions};
 use aedile_state::State;
 use aedile_storage::{ModuleError, Store};
 use aedile_supply::Trust;

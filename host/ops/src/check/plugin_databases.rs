@@ -2,8 +2,9 @@
 //!
 //! No finding is a failure: a node works without them, so they must not keep a service from starting.
 
+use aedile_app_db::ErrorKind as DatabaseErrorKind;
 use aedile_clock::SharedClock;
-use aedile_runtime::{DatabaseAccess, DatabaseErrorKind, check_databases};
+use aedile_outbound::{DatabaseAccess, check_databases};
 
 use super::{Findings, exposure};
 

@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
+use aedile_control::{
+    Builtin, JobSpec, RunLimits, RuntimeOptions, check_declared_lease, check_scope,
+};
 use aedile_engine::{Engine, EngineOptions, Grants, Manifest, Plugin};
-use aedile_runtime::control::{check_declared_lease, check_scope};
 use aedile_runtime::scheduler::BACKUP_GRANT;
 use aedile_runtime::source::SettingsFile;
-use aedile_runtime::{Builtin, JobSpec, RunLimits, RuntimeOptions};
 
 use super::{Findings, schedules};
 use crate::change::validate::validate_config;

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use aedile_clock::SharedClock;
+use aedile_connect::Privilege::{Create, Delete, Insert, Select, Update};
+use aedile_connect::{Privilege, Privileges};
+use aedile_control::compat::LeasePolicy;
 use aedile_log::{Backend, MetaUrl, TableState};
-use aedile_runtime::compat::LeasePolicy;
-use aedile_sql::Privilege::{Create, Delete, Insert, Select, Update};
-use aedile_sql::{Privilege, Privileges};
 use aedile_state::{Mode, State};
 use nix::unistd::{AccessFlags, access};
 

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use aedile_backup::archive;
+use aedile_backup::archive::{ArchiveError, Chain, Coverage, Head, Lineage};
+use aedile_control::compat::LeasePolicy;
+use aedile_control::{ArchiveHealth, Heartbeat};
 use aedile_log::{Reader, View};
-use aedile_runtime::archive::{ArchiveError, Chain, Coverage, Head, Lineage};
-use aedile_runtime::compat::LeasePolicy;
-use aedile_runtime::{ArchiveHealth, Heartbeat, archive, guard, scheduler};
+use aedile_runtime::scheduler;
 use aedile_state::RestoreActivation::{OperatorConfirmation, PicomqStart};
 use aedile_state::{Mode, State};
 use aedile_storage::{StorageError, Store};
@@ -99,7 +101,7 @@ pub(super) async fn check(
     if !mode.has_streams() {
         return Ok(());
     }
-    let record = guard::recorded_parts(store, state).await;
+    let record = aedile_picomq::recorded_parts(store, state).await;
     if let Err(reason) = record.map_err(|error| error.to_string()).flatten() {
         let text = format!("the record of composites is unusable: {reason}");
         let fix = "put the file back or allow reading it, before a new leader rebuilds the record";

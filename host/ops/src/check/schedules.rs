@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
+use aedile_control as control;
+use aedile_control::{Heartbeat, Versions, cron_warning, cron_zone, zone_rules};
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::control::Versions;
-use aedile_runtime::{Heartbeat, control, cron_warning, cron_zone, zone_rules};
 use aedile_state::State;
 
 use super::Findings;

@@ -3,7 +3,7 @@
 //! No finding is a failure: a node works without them, so they must not keep a service from starting.
 
 use aedile_clock::SharedClock;
-use aedile_runtime::{SecretAccess, check_secrets};
+use aedile_outbound::{SecretAccess, check_secrets};
 
 use super::Findings;
 

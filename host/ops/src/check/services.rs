@@ -1,8 +1,8 @@
 //! Warns of enabled jobs for which a running node lists no origin, database or secret.
 
+use aedile_control as control;
+use aedile_control::{ListedService, Versions, requested_grants};
 use aedile_log::NodeRecord;
-use aedile_runtime::control;
-use aedile_runtime::control::{ListedService, Versions, requested_grants};
 use aedile_state::State;
 
 use super::Findings;

@@ -1,12 +1,11 @@
 //! Checks the object store: access, bucket settings, and whether it belongs to the database.
 
+use aedile_backup::admission::{Admission, Refusal, RefusalKind, admission_with_head};
+use aedile_backup::archive::Head;
 use aedile_clock::SharedClock;
+use aedile_guard::{StoreVerdict, check_clock, verify_objects_with_reader};
 use aedile_log::Reader;
 use aedile_state::{Mode, State};
-
-use aedile_runtime::admission::{Admission, Refusal, RefusalKind, admission_with_head};
-use aedile_runtime::archive::Head;
-use aedile_runtime::guard::{StoreVerdict, check_clock, verify_objects_with_reader};
 use aedile_storage::{
     DeleteAccess, Found, KeyKind, Leftover, LeftoverKind, Location, StorageError, Store,
     StoreOptions, StoreProbe, StoreReport, Versioning, key_kind,

@@ -1,7 +1,7 @@
 //! Checks that the nodes can keep the log within its limits.
 
+use aedile_control::Heartbeat;
 use aedile_log::{LogError, Reader, View};
-use aedile_runtime::Heartbeat;
 use aedile_state::Mode;
 
 use super::database::TOPIC;

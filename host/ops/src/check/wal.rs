@@ -1,7 +1,7 @@
 //! Checks that PicoMQ would recover its write-ahead logs with this database.
 
+use aedile_control::confirmed_at;
 use aedile_log::Reader;
-use aedile_runtime::confirmed_at;
 use aedile_state::{Mode, State};
 use aedile_storage::{StorageError, StorageUri, Store, StoreOptions};
 

@@ -1,7 +1,7 @@
 //! Confirming the store and the database's clock.
 
-use aedile_runtime::admission::forget_addresses;
-use aedile_runtime::guard::{ConfirmStore, StoreConfirmation, accept_clock, confirm_store};
+use aedile_backup::admission::forget_addresses;
+use aedile_guard::{ConfirmStore, StoreConfirmation, accept_clock, confirm_store};
 
 use super::{Access, Controls};
 use crate::inspect::listing::Listing;

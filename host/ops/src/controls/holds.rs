@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_control::compat::{LeasePolicy, picomq_lease, unenforced_holds};
+use aedile_control::hold::{Hold, Target};
+use aedile_control::model::status::lease_statuses;
+use aedile_control::{LeaseStatus, hold, terms};
 use aedile_log::Log;
-use aedile_runtime::compat::{LeasePolicy, picomq_lease, unenforced_holds};
-use aedile_runtime::hold::{self, Hold, Target};
-use aedile_runtime::status::lease_statuses;
-use aedile_runtime::{LeaseStatus, own_store, terms};
+use aedile_runtime::own_store;
 use aedile_state::{Operation, State};
 use aedile_storage::StorageError;
 

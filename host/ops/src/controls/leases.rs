@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::compat::picomq_lease;
+use aedile_control::model::status::lease_statuses;
+use aedile_control::{COOL_DOWN, LeaseStatus, OpenTerm, SHARED_LEASE, TermWatch};
 use aedile_lease::Freezer;
 use aedile_log::{LogError, PICOMQ_LEASE, Reader, RunRecord, add_record};
-use aedile_runtime::LeaseStatus;
-use aedile_runtime::compat::picomq_lease;
-use aedile_runtime::control::{self, COOL_DOWN, OpenTerm, SHARED_LEASE, TermWatch};
-use aedile_runtime::status::lease_statuses;
 use aedile_state::{Mode, State};
 
 use super::stopping::{LeaseTables, Patience, STOP_TIMEOUT};

@@ -6,11 +6,10 @@ mod leases;
 pub(crate) mod stopping;
 
 use aedile_clock::SharedClock;
-use aedile_log::Reader;
-use aedile_log::{Log, LogError};
+use aedile_control::parked::{Asked, ParkedList};
+use aedile_control::{ControlError, parked};
+use aedile_log::{Log, LogError, Reader};
 use aedile_runtime::Observer;
-use aedile_runtime::control::ControlError;
-use aedile_runtime::parked::{self, Asked, ParkedList};
 
 pub use self::holds::{Held, Released};
 pub use self::leases::{Frozen, StepDown, SteppedDown, Unfrozen, find_lease};

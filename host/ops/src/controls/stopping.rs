@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_control::LeaseStatus;
 use aedile_log::{Log, LogError, Reader, RunRecord};
-use aedile_runtime::LeaseStatus;
 
 /// How long a freeze, a disable or a removal waits by default. It exceeds a tick's default `wall` limit.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(90);

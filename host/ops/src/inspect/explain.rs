@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use aedile_control::explain::{Aside, Explained, ObjectHistory, explain};
+use aedile_control::model::runs::deletions;
+use aedile_control::model::status::is_gone;
+use aedile_control::parked::Parked;
+use aedile_control::{Heartbeat, Status, latest_leader};
 use aedile_log::{Change, LogError, Reader, RowKind, RunHistory, Trace};
-use aedile_runtime::explain::{Aside, Explained, ObjectHistory, explain};
-use aedile_runtime::guard::undelete_time_left;
-use aedile_runtime::parked::Parked;
+use aedile_picomq::{OrphanDelays, describe_uncatalogued, undelete_time_left};
 use aedile_runtime::plan::LeftObject;
-use aedile_runtime::runs::deletions;
-use aedile_runtime::status::is_gone;
-use aedile_runtime::{Heartbeat, OrphanDelays, Status, describe_uncatalogued, latest_leader};
 use aedile_state::{Command, NOOP, ObjectId, Operation, State};
 use aedile_storage::{KeyKind, key_kind, object_key};
 

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
+use aedile_control::RunDetail;
+use aedile_control::model::activity::{Activity, LogExcerpt, LogLine, Running};
 use aedile_log::RunRecord;
-use aedile_runtime::RunDetail;
-use aedile_runtime::activity::{Activity, LogExcerpt, LogLine, Running};
 
 use crate::Error;
 use crate::runs::RunFeed;

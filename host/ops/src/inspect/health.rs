@@ -1,9 +1,7 @@
 //! The jobs' health, for summaries and lists.
 
-use aedile_log::health_rows;
-use aedile_log::{LogError, NodeRecord, Reader};
-use aedile_runtime::control::{Heartbeats, Jobs, KnownFacts};
-use aedile_runtime::{HealthState, JobHealth, LeaseStatus};
+use aedile_control::{HealthState, Heartbeats, JobHealth, Jobs, KnownFacts, LeaseStatus};
+use aedile_log::{LogError, NodeRecord, Reader, health_rows};
 use aedile_state::State;
 use serde::Serialize;
 

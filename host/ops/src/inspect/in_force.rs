@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use aedile_control as control;
+use aedile_control::{Builtin, Heartbeat, JobSpec, NodeConfig, Record, Revision, Role};
 use aedile_engine::value;
 use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::control::{self, NodeConfig, Record, Revision};
-use aedile_runtime::{Builtin, Heartbeat, JobSpec, Role};
 use aedile_state::State;
 
 use crate::change::rollout;
@@ -187,7 +187,7 @@ fn shown(value: &Option<String>) -> String {
 
 /// The revision of a plugin's live version.
 fn revision(state: &State, name: &str) -> Option<Revision> {
-    aedile_runtime::control::Versions::of(state, name, None).live
+    aedile_control::Versions::of(state, name, None).live
 }
 
 /// Warns about each setting in `config` that a revision replaces with another value.

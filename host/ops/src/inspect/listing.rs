@@ -1,8 +1,10 @@
 //! What reports for people leave out, because a standalone cluster has no use for it.
 
+use aedile_control as control;
+use aedile_control::{
+    HealthState, Heartbeat, JobHealth, JobReport, JobState, is_standalone_default,
+};
 use aedile_log::NodeRecord;
-use aedile_runtime::control::is_standalone_default;
-use aedile_runtime::{HealthState, Heartbeat, JobHealth, JobReport, JobState, control};
 use aedile_state::{Mode, State};
 
 /// The built-in plugins that also have work without PicoMQ.

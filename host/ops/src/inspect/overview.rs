@@ -1,13 +1,12 @@
 //! An overview of the cluster's nodes and plugins, for text, JSON and the dashboard.
 
-use aedile_log::{LogError, NodeRecord, Reader, View};
-use aedile_runtime::admission::Refusal;
-use aedile_runtime::control::Revision;
-use aedile_runtime::control::{
-    self, ClusterReport, Heartbeats, Jobs, Record, SHARED_LEASE, Versions, configured_run_limits,
-    why_unproven,
+use aedile_backup::admission::Refusal;
+use aedile_control as control;
+use aedile_control::{
+    ClusterReport, Heartbeat, Heartbeats, Jobs, LeaseStatus, Record, Revision, Role, RunLimits,
+    SHARED_LEASE, Status, Versions, WantedState, configured_run_limits, why_unproven,
 };
-use aedile_runtime::{Heartbeat, LeaseStatus, Role, RunLimits, Status, WantedState};
+use aedile_log::{LogError, NodeRecord, Reader, View};
 use aedile_state::State;
 use serde::Serialize;
 

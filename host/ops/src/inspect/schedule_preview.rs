@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_runtime::{Recurrence, check_cron, cron_warning};
+use aedile_control::{Recurrence, check_cron, cron_warning};
 use serde::Serialize;
 
 use crate::change::settings::{MIN_INTERVAL_MS, bounded};

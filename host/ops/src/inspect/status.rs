@@ -1,12 +1,14 @@
 //! A cluster's leases, backlog, nodes and recent runs, as read from its database.
 
+use aedile_backup::admission::Refusal;
+use aedile_backup::archive::why_pending;
+use aedile_control::compat::{DialectStatus, LeasePolicy};
+use aedile_control::model::status::is_gone;
+use aedile_control::{
+    Counted, Items, JobHealth, LeaseStatus, NodeConfig, Reclaimed, ReclaimedTotals, SHARED_LEASE,
+    Status, last_pass_warnings,
+};
 use aedile_log::{DivergenceRecord, LogError, NodeRecord, Reader, RunRecord};
-use aedile_runtime::admission::Refusal;
-use aedile_runtime::archive::why_pending;
-use aedile_runtime::compat::{DialectStatus, LeasePolicy};
-use aedile_runtime::control::{NodeConfig, SHARED_LEASE, last_pass_warnings};
-use aedile_runtime::status::is_gone;
-use aedile_runtime::{Counted, Items, JobHealth, LeaseStatus, Reclaimed, ReclaimedTotals, Status};
 use aedile_state::{Mode, RestoreActivation};
 use aedile_storage::{StorageError, Store};
 use serde::{Deserialize as _, Serialize};

@@ -1,7 +1,8 @@
 //! The checks of a jobs file that need no cluster: `aedile apply --check`.
 
 use aedile_clock::Workers;
-use aedile_runtime::control::{self, DEFAULT_GRANTS, Record, check_storable, module_of};
+use aedile_control as control;
+use aedile_control::{DEFAULT_GRANTS, Record, check_storable, module_of};
 use serde::Serialize;
 
 use super::grants::{self, Decision, Request};

@@ -1,7 +1,7 @@
 //! Finds the jobs in a cluster's revisions. It has no clock or I/O.
 
-use aedile_runtime::control::{self, ModuleRef, Record};
-use aedile_runtime::control::{Membership, instance_of};
+use aedile_control as control;
+use aedile_control::{Membership, ModuleRef, Record, instance_of};
 use aedile_state::State;
 
 /// A job that is deployed, or that a group's file has removed.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use aedile_log::Log;
-use aedile_runtime::control::{
+use aedile_control::{
     Action, KnownFacts, Record, Revision, check_storable, missing_grants, requested_grants,
 };
+use aedile_log::Log;
 use aedile_storage::Store;
 
 use super::check::{check_entry, check_listed};

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use aedile_builtins::{find_job, jobs};
+use aedile_control as control;
+use aedile_control::{JobSpec, Record, check_scope, instance_of, is_job_name, module_of};
 use aedile_engine::Grant;
-use aedile_runtime::JobSpec;
-use aedile_runtime::control::{self, Record, check_scope, instance_of, is_job_name, module_of};
 use aedile_runtime::source::{SETTINGS_KEYS, SettingsError, check_keys, settings_of, warnings_of};
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};

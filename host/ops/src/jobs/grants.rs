@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use aedile_control::{Action, DEFAULT_GRANTS};
 use aedile_engine::Grant;
-use aedile_runtime::control::{Action, DEFAULT_GRANTS};
 
 use super::{JobEntry, Kept};
 use crate::change::decisions::{History, Lack, permissions};

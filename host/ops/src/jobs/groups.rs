@@ -1,7 +1,6 @@
 //! Drafts the changes that a file's group causes: a job joins it, or is pruned from it.
 
-use aedile_runtime::control::Action;
-use aedile_runtime::control::UnfinishedRun;
+use aedile_control::{Action, UnfinishedRun};
 
 use super::deployed::KnownJob;
 use super::draft::{Drafter, JobStep};

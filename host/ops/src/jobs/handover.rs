@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_control::{RunStage, UnfinishedRun, inherit_cron_times, write_keys};
 use aedile_log::Log;
-use aedile_runtime::control::{RunStage, UnfinishedRun, inherit_cron_times, write_keys};
 
 use super::draft::JobStep;
 use super::renames::obstacle_to_rename;

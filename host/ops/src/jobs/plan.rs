@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_control::{KnownFacts, ProposedConfigs};
 use aedile_log::{HealthRows, HealthTable};
-use aedile_runtime::control::{KnownFacts, ProposedConfigs};
 use aedile_runtime::plan::PreflightCause;
 use aedile_state::State;
 use serde::Serialize;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use aedile_engine::Grant;
-use aedile_runtime::DatabaseAccess;
-use aedile_runtime::control::{
+use aedile_control::{
     Record, Repetition, RunStage, UnfinishedRun, Versions, last_begun_time, missing_grants,
     module_of, requested_grants, run_in_doubt, unrecorded_run_time,
 };
+use aedile_engine::Grant;
+use aedile_outbound::DatabaseAccess;
 use aedile_state::State;
 
 use super::deployed::KnownJob;

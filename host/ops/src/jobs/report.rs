@@ -1,7 +1,6 @@
 //! What `aedile apply` reports.
 
-use aedile_runtime::Attempt;
-use aedile_runtime::control::{Action, Revision};
+use aedile_control::{Action, Attempt, Revision};
 use aedile_runtime::plan::{NotExercised, TickReport};
 use serde::Serialize;
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
-use aedile_runtime::Recurrence;
-use aedile_runtime::control::Record;
+use aedile_control::{Record, Recurrence};
 
 const SHOWN_RUNS: usize = 3;
 

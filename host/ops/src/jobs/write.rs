@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_control::{ControlError, KnownFacts, deployment_ranks};
 use aedile_log::{HealthRows, HealthTable, Log, LogError};
-use aedile_runtime::control::{ControlError, KnownFacts, deployment_ranks};
 use tokio_util::sync::CancellationToken;
 
 use super::draft::JobStep;

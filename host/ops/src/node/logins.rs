@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::{Role, hold};
 use aedile_lease::Leadership;
 use aedile_log::{Log, LogError, LogHealth, MetaUrl, Reader};
-use aedile_runtime::{Observer, Parts, Role, hold};
+use aedile_runtime::{Observer, Parts};
 use aedile_storage::{StorageError, Store};
 
 use crate::Error;

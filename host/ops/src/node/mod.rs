@@ -7,14 +7,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control::compat::DialectStatus;
+use aedile_control::{RuntimeOptions, WithReclaimed};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{DialectOptions, Log, LogError, LogOptions, MetaUrl, Reader, View};
-use aedile_runtime::compat::DialectStatus;
+use aedile_outbound::Services;
 use aedile_runtime::plan::{PlannedPass, plan_pass};
-use aedile_runtime::{
-    Parts, Plan, PlanParts, Runtime, RuntimeHandle, RuntimeOptions, Services, WithReclaimed,
-};
+use aedile_runtime::{Parts, Plan, PlanParts, Runtime, RuntimeHandle};
 use aedile_state::State;
 use aedile_storage::{StorageUri, Store, StoreOptions};
 

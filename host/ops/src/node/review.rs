@@ -1,10 +1,11 @@
 //! Reviews a node's settings against the cluster's dialect and contents.
 
+use aedile_control as control;
+use aedile_control::compat::{DialectStatus, unenforced_holds};
+use aedile_control::{Builtin, LeaseStatus, NodeConfig, RuntimeOptions, Uncommitted, hold};
 use aedile_engine::Manifest;
 use aedile_log::View;
-use aedile_runtime::compat::{DialectStatus, unenforced_holds};
-use aedile_runtime::control::{self, NodeConfig, Uncommitted};
-use aedile_runtime::{Builtin, LOG_TRIM_WARNING, LeaseStatus, RuntimeOptions, Services, hold};
+use aedile_outbound::{LOG_TRIM_WARNING, Services};
 use aedile_state::{Mode, PICOMQ_PREFIXES, Registry, State};
 use serde_json::Value;
 

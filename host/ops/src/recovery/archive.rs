@@ -1,7 +1,7 @@
 //! Lists and verifies the archive.
 
-use aedile_runtime::archive;
-use aedile_runtime::archive::{ArchiveError, Chain, Lineage, find_fork, replay};
+use aedile_backup::archive;
+use aedile_backup::archive::{ArchiveError, Chain, Lineage, find_fork, replay};
 use aedile_storage::Store;
 use serde::Serialize;
 

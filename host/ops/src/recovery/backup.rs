@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_log::{Reader, View};
-use aedile_runtime::RuntimeOptions;
-use aedile_runtime::admission::{CheckDepth, RefusalKind, check_admission};
-use aedile_runtime::archive::{
+use aedile_backup::admission::{CheckDepth, RefusalKind, check_admission};
+use aedile_backup::archive::{
     Addition, Chain, Head, Unusable, note_failure, raise_serial, why_pending,
 };
-use aedile_runtime::guard::verify_objects_with_reader;
+use aedile_control::RuntimeOptions;
+use aedile_guard::verify_objects_with_reader;
+use aedile_log::{Reader, View};
 use aedile_state::{Command, Mode};
 use aedile_storage::Store;
 

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use aedile_backup::archive;
+use aedile_backup::archive::{Chain, ReplayStep, generation, replay};
 use aedile_log::StoredLog;
-use aedile_runtime::archive;
-use aedile_runtime::archive::{Chain, ReplayStep, generation, replay};
 use aedile_state::{
     Action, Command, Dialect, Entry, ObjectId, ObjectKind, ObjectRef, State, Stream, StreamId,
     codec, contradiction, is_deleted,

@@ -1,7 +1,7 @@
 //! The state of the archive, as the nodes report it.
 
+use aedile_control::{ArchiveHealth, Heartbeat, JobState, Role, Status};
 use aedile_log::NodeRecord;
-use aedile_runtime::{ArchiveHealth, Heartbeat, JobState, Role, Status};
 use serde::Serialize;
 
 use crate::change::rollout;

@@ -6,10 +6,9 @@ mod uninstall;
 
 use std::time::Duration;
 
+use aedile_control::{RuntimeOptions, delete_keys};
+use aedile_guard::{StoreVerdict, verify_store_with_reader};
 use aedile_log::{Log, Reader, View};
-use aedile_runtime::RuntimeOptions;
-use aedile_runtime::control::delete_keys;
-use aedile_runtime::guard::{StoreVerdict, verify_store_with_reader};
 use aedile_state::State;
 use aedile_storage::{CLUSTER_ID_KEY, FileError, FileKey, Store, Stored};
 use futures_util::future::try_join_all;

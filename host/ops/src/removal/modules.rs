@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
+use aedile_backup::archive;
+use aedile_backup::archive::{Head, Lineage, archived_modules, named_modules};
 use aedile_clock::SharedClock;
+use aedile_control as control;
+use aedile_control::Prune;
 use aedile_log::{Log, Reader};
-use aedile_runtime::archive::{Head, Lineage, archived_modules, named_modules};
-use aedile_runtime::control::Prune;
-use aedile_runtime::{archive, control};
 use aedile_state::State;
 use aedile_storage::{FileKey, MODULE_PREFIX, ModuleDigest, Store, Stored};
 use futures_util::future::try_join_all;

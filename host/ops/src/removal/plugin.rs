@@ -1,9 +1,10 @@
 //! Removes the keys, files and modules of a removed plugin.
 
+use aedile_backup::archive::named_modules;
+use aedile_control as control;
+use aedile_control::{Prune, state_version_key};
+use aedile_guard::PLUGIN_KEYS;
 use aedile_log::{Log, Reader};
-use aedile_runtime::archive::named_modules;
-use aedile_runtime::control::{self, Prune, state_version_key};
-use aedile_runtime::guard::PLUGIN_KEYS;
 use aedile_storage::{FileKey, Store};
 
 use super::modules::{self, Module};

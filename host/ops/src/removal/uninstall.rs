@@ -1,15 +1,14 @@
 //! Removes Aedile from a PicoMQ cluster.
 
+use aedile_backup::admission::{Admission, CheckDepth, check_admission};
+use aedile_backup::archive::{Excluded, Lineage, is_pending};
+use aedile_control::parked::ParkedList;
+use aedile_control::{LeaseStatus, hold};
+use aedile_guard::PLUGIN_KEYS;
 use aedile_lease::{Freezer, RESERVED};
 use aedile_log::{Reader, View};
-use aedile_runtime::admission::{Admission, CheckDepth, check_admission};
-use aedile_runtime::archive::{Excluded, Lineage, is_pending};
-use aedile_runtime::guard::PLUGIN_KEYS;
-use aedile_runtime::parked::ParkedList;
-use aedile_runtime::{LeaseStatus, hold};
 use aedile_state::Mode;
-use aedile_storage::FileKey;
-use aedile_storage::{CLUSTER_ID_KEY, OWN_PREFIX, PRESENCE_KEY, Store};
+use aedile_storage::{CLUSTER_ID_KEY, FileKey, OWN_PREFIX, PRESENCE_KEY, Store};
 use serde::Serialize;
 
 use super::{REQUEST_TIMEOUT, Removed, Selection};

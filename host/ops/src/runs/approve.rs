@@ -1,8 +1,8 @@
 //! Approves held runs, and requests the runs that take the approvals.
 
 use aedile_clock::SharedClock;
+use aedile_control::{approved_key, delete_keys, put_approval, write_keys};
 use aedile_log::Log;
-use aedile_runtime::control::{approved_key, delete_keys, put_approval, write_keys};
 
 use super::requested::{CATCH_UP, editor};
 use super::{HeldRun, RequestedRun};

@@ -1,8 +1,8 @@
 //! Reads the runs that plugins hold for approval. It has no clock or I/O.
 
+use aedile_control as control;
+use aedile_control::{Versions, approved_key, held_key};
 use aedile_engine::shorten;
-use aedile_runtime::control;
-use aedile_runtime::control::{Versions, approved_key, held_key};
 use aedile_state::State;
 use serde::{Deserialize, Serialize};
 

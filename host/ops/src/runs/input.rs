@@ -1,7 +1,7 @@
 //! Checks that a run's input will be read: by the plugin, or by the host as an approval.
 
+use aedile_control::Heartbeat;
 use aedile_engine::Grant;
-use aedile_runtime::Heartbeat;
 use serde_json::{Map, Value};
 
 use crate::change::local;

@@ -10,9 +10,10 @@ pub(crate) mod search;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::Heartbeat;
+pub use aedile_control::{Declared, RequestedRun, RunState, WaitKind, WaitReason};
 use aedile_log::{Condition, LogError, Reader, RowKind, RunHistory, RunRecord};
-pub use aedile_runtime::control::{Declared, RequestedRun, RunState, WaitKind, WaitReason};
-use aedile_runtime::{Heartbeat, control};
 pub use requested::{RequestPage, RunTarget, follow_request, request_page};
 pub use retry::{Retried, Retry};
 pub use search::{RunSearch, known_jobs};

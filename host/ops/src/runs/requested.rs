@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
-use aedile_log::{Condition, Log, RowKind, RunHistory, RunRecord};
-use aedile_runtime::control::{
-    self, RequestFilter, RequestedRun, RunState, Tables, awaits_approval, cancel_run, job_of,
-    resume_run,
+use aedile_control as control;
+use aedile_control::model::runs::Run;
+use aedile_control::{
+    Items, RequestFilter, RequestedRun, RunDetail, RunState, Tables, awaits_approval, cancel_run,
+    job_of, resume_run,
 };
-use aedile_runtime::runs::Run;
-use aedile_runtime::{Items, RunDetail};
+use aedile_log::{Condition, Log, RowKind, RunHistory, RunRecord};
 use aedile_state::State;
 use serde_json::json;
 

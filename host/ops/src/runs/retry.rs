@@ -3,12 +3,12 @@
 mod decide;
 
 use aedile_clock::SharedClock;
-use aedile_log::{Log, RunHistory};
-use aedile_runtime::RECENT_ENTRIES;
-use aedile_runtime::control::{
-    self, Declared, Doubt, ModuleRef, Repetition, RequestedRun, RunOrigin, Tables, UnsettledRun,
-    cancel_run, continuation, latest_number, module_of,
+use aedile_control as control;
+use aedile_control::{
+    Declared, Doubt, ModuleRef, RECENT_ENTRIES, Repetition, RequestedRun, RunOrigin, Tables,
+    UnsettledRun, cancel_run, continuation, latest_number, module_of,
 };
+use aedile_log::{Log, RunHistory};
 use aedile_state::State;
 
 use self::decide::{Decision, Evidence, HistoryEntry, decide};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use aedile_clock::UnixMillis;
+use aedile_control::model::runs::Choice;
+use aedile_control::{Heartbeat, RunDetail, RunOutcome, is_run};
 use aedile_log::{Condition, LogError, NodeRecord, RowKind, RunHistory, RunRecord};
-use aedile_runtime::runs::Choice;
-use aedile_runtime::{Heartbeat, RunDetail, RunOutcome, is_run};
 
 /// How many of the newest runs contribute to [`known_jobs`].
 const RECENT_RUNS: usize = 200;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aedile_control as control;
+use aedile_control::{Doubt, LossRecord};
 use aedile_log::{Log, LogError, LogHealth, View};
-use aedile_runtime::control;
-use aedile_runtime::control::{Doubt, LossRecord};
 use aedile_state::{Mode, State};
 
 use crate::change::repeats::{REPORTED_MS, recently_unsettled};

@@ -6,21 +6,20 @@ pub(crate) mod new_cluster;
 pub(crate) mod own_schema;
 mod store_use;
 
+pub use admission::notices::{Effect, change_notice, log_notice};
+use aedile_backup::admission::claim_store;
+use aedile_control as control;
+use aedile_control::{Builtin, ModuleRef, STANDALONE_REASON, nonce, record_store};
 use aedile_engine::Manifest;
 use aedile_log::Log;
-use aedile_runtime::admission::claim_store;
-use aedile_runtime::control::{self, ModuleRef, STANDALONE_REASON};
-use aedile_runtime::{Builtin, nonce, record_store};
 use aedile_state::{Command, Mode, STANDALONE_KEY, State};
 use aedile_storage::{CLUSTER_ID_KEY, OWN_PREFIX, Store};
+pub use new_cluster::{NewCluster, new_cluster};
+pub use own_schema::check_own_schema;
 
 pub(crate) use self::store_use::StoreUse;
 use crate::recovery::online::propose;
 use crate::{Author, Edit, Editor, Error};
-
-pub use admission::notices::{Effect, change_notice, log_notice};
-pub use new_cluster::{NewCluster, new_cluster};
-pub use own_schema::check_own_schema;
 
 /// The default plugins that have no work without PicoMQ.
 const PICOMQ_PLUGINS: [&str; 3] = ["cleaner", "expiry", "parts"];

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use aedile_backup::admission::assign_new_id;
+use aedile_backup::archive::Lineage;
+use aedile_control as control;
+use aedile_control::{ModuleRef, Versions, cancel_run, suspend_runs};
 use aedile_log::Log;
-use aedile_runtime::admission::assign_new_id;
-use aedile_runtime::archive::Lineage;
-use aedile_runtime::control::{self, ModuleRef, Versions, cancel_run, suspend_runs};
 use aedile_state::{Command, Mode, State};
 use aedile_storage::source::storage_error;
 use aedile_storage::{CLUSTER_ID_KEY, FileKey, PRESENCE_KEY, Store};

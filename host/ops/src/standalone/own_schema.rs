@@ -4,11 +4,11 @@
 //! driver, or a search path with several entries. Without PicoMQ, only the store shows whether that
 //! log is this cluster's.
 
+use aedile_backup::admission::{Admission, CheckDepth, RefusalKind, check_admission};
+use aedile_backup::archive::named_modules;
 use aedile_clock::SharedClock;
+use aedile_control::records_other_store;
 use aedile_log::{LogErrorKind, MetaUrl, Reader};
-use aedile_runtime::admission::{Admission, CheckDepth, RefusalKind, check_admission};
-use aedile_runtime::archive::named_modules;
-use aedile_runtime::records_other_store;
 use aedile_state::{Mode, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::compat::{LeasePolicy, picomq_lease};
+use aedile_control::{Heartbeat, JobState, LeaseStatus, OrphanOptions, Role};
 use aedile_log::{LogError, NodeRecord, Reader};
-use aedile_runtime::compat::{LeasePolicy, picomq_lease};
-use aedile_runtime::{
-    Heartbeat, JobState, LeaseStatus, OrphanDelays, OrphanOptions, Role, control,
-};
+use aedile_picomq::OrphanDelays;
 use aedile_state::State;
 
 use super::{Category, Usage};

@@ -11,9 +11,9 @@
 mod advice;
 mod price;
 
-use aedile_runtime::RuntimeError;
-use aedile_runtime::usage::save;
-pub use aedile_runtime::usage::{
+use aedile_control::RuntimeError;
+use aedile_picomq::usage::save;
+pub use aedile_picomq::usage::{
     BackupUsage, Category, CategoryUsage, LiveUsage, Progress, RangeUsage, Scan, StreamUsage, Usage,
 };
 pub use price::Price;

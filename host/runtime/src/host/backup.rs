@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use aedile_engine::Reply;
 use aedile_engine::wit::Archive;
+use aedile_guard::backend::Backend;
 use aedile_state::Mode;
 
-use crate::backend::Backend;
 use crate::host::PluginHost;
 use crate::tasks::backup::Backup;
 

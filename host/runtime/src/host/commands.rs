@@ -3,13 +3,13 @@
 
 use aedile_engine::wit::{Answer, Put};
 use aedile_engine::{Call, Fatal, LimitName};
+use aedile_guard::backend::Backend;
+use aedile_guard::{Action, Item, item};
 use aedile_log::View;
 use aedile_state::{Command, ObjectId, Registry, State};
 
 use super::PluginHost;
 use super::quota::Write;
-use crate::backend::Backend;
-use crate::guard::{Action, Item, item};
 
 impl<B: Backend> PluginHost<B> {
     pub(super) async fn expire(&self) -> Call<Answer> {

@@ -2,10 +2,10 @@
 
 use aedile_engine::Reply;
 use aedile_engine::wit::{CallError, ErrorKind};
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_storage::StorageError;
 
 use super::PluginHost;
-use crate::backend::{Backend, BackendError};
 
 /// Why such a call failed.
 #[derive(Debug)]

@@ -6,13 +6,14 @@
 
 use std::sync::OnceLock;
 
+use aedile_control::revisions::earlier::Releases;
+use aedile_control::revisions::{archiving, earlier};
+use aedile_outbound::Services;
+use aedile_outbound::services::Assumptions;
 use aedile_state::State;
 use serde_json::json;
 
 use super::view::virtual_keys;
-use crate::backend::services::{Assumptions, Services};
-use crate::control::archiving;
-use crate::control::earlier::{self, Releases};
 
 const ARCHIVED_TABLES: &str = "aedile/archived-tables/";
 const LIVE_CONFIGS: &str = "aedile/live-configs/";

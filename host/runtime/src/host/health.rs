@@ -2,21 +2,19 @@
 
 use std::sync::Arc;
 
-use aedile_database::without_quotations;
+use aedile_app_db::without_quotations;
+use aedile_control::model::error::chain;
+use aedile_control::model::lock;
+use aedile_control::model::status::lease_statuses;
+use aedile_control::revisions::rollback::last_automatic_rollback;
+use aedile_control::status::job_health::freezes::{Freeze, ended_freezes, explain_lateness};
+use aedile_control::{HealthState, Heartbeats, JobHealth, Jobs, LeaseStatus, terms};
 use aedile_engine::wit;
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_log::LogError;
 use aedile_state::State;
 
 use super::PluginHost;
-use crate::backend::{Backend, BackendError};
-use crate::control::job_health::freezes::{Freeze, ended_freezes, explain_lateness};
-use crate::control::job_health::{HealthState, JobHealth};
-use crate::control::lease_history::terms;
-use crate::control::rollback::last_automatic_rollback;
-use crate::control::{Heartbeats, Jobs};
-use crate::model::error::chain;
-use crate::model::lock;
-use crate::model::status::{LeaseStatus, lease_statuses};
 use crate::tasks::health::HealthCache;
 
 /// The records of the lease history that are searched for freezes.

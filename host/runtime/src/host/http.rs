@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use aedile_control::model::not_exercised::{DataSource, NotExercised};
 use aedile_engine::wit::{
     CallError, ErrorKind, Exchanged, HttpOptions, Redirects, Request, Response,
 };
 use aedile_engine::{Fatal, Reply};
+use aedile_guard::Item;
+use aedile_guard::backend::{Backend, Dry, Effect, Evidence, fingerprint};
+pub(super) use aedile_outbound::http::LastRedirect;
+use aedile_outbound::http::{CheckedRequest, Delivery, HTTP_REQUEST, Handling, decode_scripted};
 
 use super::PluginHost;
 use super::notes::{CallRecord, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
-pub(super) use crate::backend::http::LastRedirect;
-use crate::backend::http::{CheckedRequest, Delivery, HTTP_REQUEST, Handling, decode_scripted};
-use crate::backend::{Backend, Dry, Evidence};
-use crate::guard::Item;
-use crate::model::not_exercised::{DataSource, NotExercised};
 
 const SEND_REDIRECTS: usize = 5;
 /// The limit of the standard `fetch`.
@@ -138,7 +138,8 @@ impl Service for Http {
         dry: &Dry,
         request: CheckedRequest,
     ) -> Result<DryAnswer<Returned<Self>>, Fatal> {
-        let effect = Some(request.effect());
+        let effect =
+            Some(Effect::new(HTTP_REQUEST, request.describe()).content(&request.payload()));
         if let Some(result) = scripted(dry, &request, &self.handling) {
             let evidence = Evidence::None;
             return Ok(DryAnswer {
@@ -160,7 +161,7 @@ impl Service for Http {
                 body: Vec::new(),
             })),
             effect,
-            evidence: Evidence::Invented(gap, request.subject()),
+            evidence: Evidence::Invented(gap, fingerprint(request.subject().as_bytes())),
         })
     }
 

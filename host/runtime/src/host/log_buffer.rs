@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Mutex;
 
-use crate::model::activity::{LogExcerpt, LogLine, LogPosition};
-use crate::model::lock;
+use aedile_control::model::activity::{LogExcerpt, LogLine, LogPosition};
+use aedile_control::model::lock;
 
 /// The lines kept. A follower misses some if more than this are logged between two heartbeats.
 const LINES: usize = 200;

@@ -18,7 +18,7 @@ mod picomq;
 mod quota;
 pub(crate) mod run;
 mod secrets;
-pub(crate) mod sql;
+pub mod sql;
 mod view;
 
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control::JobSpec;
 use aedile_engine::wit::{
     Answer, AppendError, Archive, AttemptInfo, BucketEntry, CallError, Compaction, Copied, Counts,
     DeleteOutcome, Exchanged, Extent, HostError, HttpOptions, JobHealth, KvEntry, Level, Mark,
@@ -37,7 +38,10 @@ use aedile_engine::wit::{
     Upload, UploadPage, Version, VersionPage,
 };
 use aedile_engine::{Call, Fatal, Grant, Host, Reply, SqlReply, SqlRequest, WaitedTime};
+use aedile_guard::backend::{Backend, BackendError};
+use aedile_guard::{Guards, Item, KeyRule, ReadRule};
 use aedile_log::View;
+use aedile_outbound::secrets::SecretValue;
 use aedile_state::{Registry, State, StreamId};
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -47,19 +51,15 @@ use self::facts::Facts;
 use self::outside::Account;
 use self::picomq::destructive;
 use self::quota::KvQuota;
-use crate::backend::named_secrets::SecretValue;
-use crate::backend::{Backend, BackendError};
-use crate::guard::{Guards, Item, KeyRule, ReadRule};
 use crate::host::notes::TickRecorder;
 use crate::host::picomq::streams::names::{self, StreamNames};
 use crate::host::picomq::streams::usage;
-use crate::model::spec::JobSpec;
 use crate::tasks::TermTasks;
 use crate::tasks::handover::Reprieve;
 
 /// The host for one tick of one plugin.
 #[derive(Debug)]
-pub(crate) struct PluginHost<B: Backend> {
+pub struct PluginHost<B: Backend> {
     pub(crate) guards: Arc<Guards<B>>,
     pub(crate) tasks: Arc<TermTasks<B>>,
     /// Name of the plugin.
@@ -69,7 +69,7 @@ pub(crate) struct PluginHost<B: Backend> {
     /// Time of this tick, in milliseconds.
     pub(crate) now: i64,
     /// The operator's input to this run.
-    pub(crate) input: Option<String>,
+    pub input: Option<String>,
     /// The tick's run; `None` for a dry run that mirrors none.
     pub(crate) run: Option<Arc<run::CurrentRun>>,
     /// Whether its work may be done again unasked.
@@ -111,7 +111,7 @@ pub(crate) struct PluginHost<B: Backend> {
     /// The secrets that the engine has yet to take.
     secrets_to_mask: Vec<SecretValue>,
     /// Its SQL sessions, between calls.
-    sessions: Mutex<Option<sql::Sessions<B>>>,
+    sessions: Mutex<Option<crate::host::sql::Sessions<B>>>,
 }
 
 impl<B: Backend> PluginHost<B> {

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use aedile_control::model::activity::{LogLine, LogPosition};
+use aedile_control::runs::run_mark::RunMark;
+use aedile_control::{IdRange, RunDetail};
+use aedile_guard::Item;
+use aedile_outbound::http::Delivery;
+
 use super::log_buffer::LogBuffer;
 use super::sql::tally::STATEMENT;
-use crate::backend::http::Delivery;
-use crate::control::run_mark::RunMark;
-use crate::guard::Item;
-use crate::model::activity::{LogLine, LogPosition};
-use crate::model::run_detail::{IdRange, RunDetail};
 
 /// Maximum log lines per run.
 const LINES: usize = 20;
@@ -65,7 +66,7 @@ impl CallRecord {
 
 /// The record of one or more consecutive ticks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TickRecord {
+pub struct TickRecord {
     lines: VecDeque<LogLine>,
     left_out: u64,
     /// The place after the last line.
@@ -92,7 +93,7 @@ pub(crate) struct TickRecord {
     /// Why a backup that was due could not be stored.
     pub(crate) failed_backup: Option<String>,
     /// The rows that those commits have changed.
-    pub(crate) changed_rows: u64,
+    pub changed_rows: u64,
     pub(crate) sql_warnings: u64,
     deletions: BTreeMap<&'static str, u64>,
     /// Store reads by call and outcome. Used only for metrics.

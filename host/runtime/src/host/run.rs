@@ -4,18 +4,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use aedile_control::model::lock;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::totals::Totals;
+use aedile_control::runs::run_mark::RunMark;
+use aedile_control::{Declared, RetriedRun, RunTrigger};
 use aedile_engine::{Reply, wit};
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_state::Command;
 
 use super::PluginHost;
-use crate::backend::{Backend, BackendError};
-use crate::control::requested::queue::{Declared, RetriedRun};
-use crate::control::run_mark::RunMark;
-use crate::guard::Guards;
-use crate::model::lock;
-use crate::model::run_id::RunIdentity;
-use crate::model::totals::Totals;
-use crate::model::trigger::RunTrigger;
 
 /// Whether a tick has read its run's id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

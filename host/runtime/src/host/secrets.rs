@@ -1,16 +1,17 @@
 //! Implements the `secrets` interface.
 
+use aedile_control::model::not_exercised::{DataSource, NotExercised};
 use aedile_engine::wit::{CallError, ErrorKind};
 use aedile_engine::{Fatal, Reply};
+use aedile_guard::Item;
+use aedile_guard::backend::{Backend, Dry, Effect, Evidence, fingerprint};
+use aedile_outbound::check_secret_name;
+use aedile_outbound::secrets::{ListedSecret, SecretValue};
 use futures_util::future::join_all;
 
 use super::PluginHost;
 use super::notes::{CallRecord, Impact};
 use super::outside::{DryAnswer, Needs, Returned, Service};
-use crate::backend::named_secrets::{ListedSecret, SecretValue, check_secret_name};
-use crate::backend::{Backend, Dry, Effect, Evidence, fingerprint};
-use crate::guard::Item;
-use crate::model::not_exercised::{DataSource, NotExercised};
 
 /// The name of a read in plans, metrics and the run history.
 const SECRET_READ: &str = "SecretRead";

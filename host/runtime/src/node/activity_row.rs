@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control::model::activity::Activity;
+use aedile_control::model::error::chain;
 use aedile_log::{ActivityLink, LogError, LogErrorKind, NodeRecord};
 
 use super::context::NodeContext;
 use super::heartbeat::WRITE_TIMEOUT;
-use crate::model::activity::Activity;
-use crate::model::error::chain;
 
 /// A heartbeat with up to this many plugins is small enough to rewrite. The commands of earlier
 /// releases read nothing else.

@@ -2,17 +2,17 @@
 
 use std::sync::{Mutex, OnceLock};
 
+use aedile_backup::admission::address::StoreKnowledge;
+use aedile_backup::admission::judge::AdmissionVerdict;
+use aedile_backup::admission::occupancy::Peer;
 use aedile_clock::watch;
+use aedile_control::model::heartbeat::PresenceReport;
+use aedile_control::model::lock;
+use aedile_control::model::refusal::{Refusal, RefusalKind};
 use aedile_log::{Log, reloads};
 use aedile_state::Mode;
 
 use super::eligibility::Ineligible;
-use crate::admission::address::StoreKnowledge;
-use crate::admission::judge::AdmissionVerdict;
-use crate::admission::occupancy::Peer;
-use crate::model::heartbeat::PresenceReport;
-use crate::model::lock;
-use crate::model::refusal::{Refusal, RefusalKind};
 
 /// The latest decision about this node.
 #[derive(Debug, Default)]

@@ -3,27 +3,29 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aedile_backup::admission::address::StoreKnowledge;
+use aedile_backup::admission::facts::{Asker, Continuity, Facts, NodeFacts};
+use aedile_backup::admission::id::{Pairing, claim_store};
+use aedile_backup::admission::judge::{AdmissionVerdict, Upkeep, judge};
+use aedile_backup::admission::occupancy::Occupancy;
+use aedile_backup::admission::presence::{EXPIRY, POLL, Phase};
+use aedile_backup::admission::survey::{ANSWER_LIMIT, Depth, Survey, WATCH};
+use aedile_backup::admission::{address, id};
+use aedile_backup::archive::serial::serial;
+use aedile_backup::catalog::Tailed;
 use aedile_clock::BootInstant;
+use aedile_control::RuntimeError;
+use aedile_control::keys::confirmed_write::record_decision;
+use aedile_control::model::error::chain;
+use aedile_control::model::lineage::Lineage;
+use aedile_control::model::refusal::{Refusal, RefusalKind};
+use aedile_control::model::store_record::Record;
+use aedile_control::model::{lock, store_record};
 use aedile_log::{LogError, for_term, reloads};
 use aedile_state::Mode;
 
 use super::context::NodeContext;
 use super::{lost_commits, presence};
-use crate::admission::address::{self, StoreKnowledge};
-use crate::admission::facts::{Asker, Continuity, Facts, NodeFacts};
-use crate::admission::id::{self, Pairing, claim_store};
-use crate::admission::judge::{AdmissionVerdict, Upkeep, judge};
-use crate::admission::occupancy::Occupancy;
-use crate::admission::presence::{EXPIRY, POLL, Phase};
-use crate::admission::survey::{ANSWER_LIMIT, Depth, Survey, WATCH};
-use crate::archive::serial::serial;
-use crate::backend::Tailed;
-use crate::control::confirmed_write::record_decision;
-use crate::model::error::{RuntimeError, chain};
-use crate::model::lineage::Lineage;
-use crate::model::lock;
-use crate::model::refusal::{Refusal, RefusalKind};
-use crate::model::store_record::{self, Record};
 
 /// How often the node checks its own memory for a reason to look again.
 const TRIGGER_POLL: Duration = Duration::from_millis(500);

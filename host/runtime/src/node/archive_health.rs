@@ -1,11 +1,11 @@
 //! What a node reports about the archive.
 
+use aedile_control::model::lock;
+use aedile_control::model::refusal::{Refusal, RefusalKind};
+use aedile_control::{ArchiveHealth, JobReport, JobState, Role, Status};
+
 use super::archive_monitor::RECENT;
 use super::context::NodeContext;
-use crate::model::heartbeat::ArchiveHealth;
-use crate::model::lock;
-use crate::model::refusal::{Refusal, RefusalKind};
-use crate::model::status::{JobReport, JobState, Role, Status};
 use crate::scheduler::backups::{BACKUP_GRANT, writes_backups};
 
 /// Whether this node would write backups as the leader.

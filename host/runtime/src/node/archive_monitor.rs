@@ -5,21 +5,21 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aedile_backup::archive::ArchiveError;
+use aedile_backup::archive::chain::Chain;
+use aedile_backup::archive::coverage::Coverage;
+use aedile_backup::archive::head::Head;
+use aedile_backup::catalog::{Catalog as _, Tailed};
 use aedile_clock::BootInstant;
+use aedile_control::model::status::is_gone;
+use aedile_control::model::{elapsed, lock};
+use aedile_control::{ArchiveHealth, Heartbeat};
 use aedile_log::{Log, LogError, NodeRecord, is_void, pinned};
 use aedile_state::Mode;
 
 use super::archive_health::{self, Writer};
 use super::context::NodeContext;
 use super::status::StatusBuilder;
-use crate::archive::ArchiveError;
-use crate::archive::chain::Chain;
-use crate::archive::coverage::Coverage;
-use crate::archive::head::Head;
-use crate::backend::{Catalog as _, Tailed};
-use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
-use crate::model::status::is_gone;
-use crate::model::{elapsed, lock};
 
 /// Gives a starting cluster the time for its first backup.
 const FIRST_POLL: Duration = Duration::from_secs(15);

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control::{JobReport, JobState, Role};
 
-use crate::model::status::{JobReport, JobState, Role};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
 

@@ -4,8 +4,21 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use aedile_clock::{SharedClock, UnixMillis, watch};
+use aedile_control::hold::LostHolds;
+use aedile_control::model::entropy::Entropy;
+use aedile_control::model::schedule::FailurePolicy;
+use aedile_control::model::watchdog::Watchdog;
+use aedile_control::node::stop_file;
+use aedile_control::node::stop_file::StopList;
+use aedile_control::parked::ParkedIndex;
+use aedile_control::revisions::rollback::is_withdrawn;
+use aedile_control::{ArchiveHealth, RuntimeOptions, hold};
+use aedile_guard::backend::{ClockGuard, Live, fence};
+use aedile_guard::{Guards, StoreTrust};
 use aedile_lease::{Authority, Freezer, Term};
 use aedile_log::Log;
+use aedile_outbound::Services;
+use aedile_picomq::{DeferredDeletes, Gc, RetryPolicy, Window};
 use aedile_state::State;
 use aedile_storage::Store;
 use tokio_util::sync::CancellationToken;
@@ -14,20 +27,8 @@ use super::admission::AdmissionState;
 use super::lease_state::LeaseState;
 use super::store_health::StoreHealth;
 use super::truncation::Unarchived;
-use crate::backend::services::Services;
-use crate::backend::{ClockGuard, Live, fence};
-use crate::control::picomq::hold::{self, LostHolds};
-use crate::control::picomq::parked::ParkedIndex;
-use crate::control::rollback::is_withdrawn;
-use crate::control::stop_file::{self, StopList};
-use crate::guard::{DeferredDeletes, Gc, Guards, RetryPolicy, StoreTrust, Window};
-use crate::model::entropy::Entropy;
-use crate::model::heartbeat::ArchiveHealth;
-use crate::model::options::RuntimeOptions;
-use crate::model::schedule::FailurePolicy;
-use crate::model::watchdog::Watchdog;
 use crate::scheduler::JobStats;
-use crate::source::JobSet;
+use crate::source::{CurrentJobs, JobSet};
 use crate::tasks::TermTasks;
 use crate::tasks::health::HealthCache;
 
@@ -176,7 +177,7 @@ impl NodeContext {
             stop: hard,
             catch_up: self.deps.options.catch_up,
             fence: fence(term),
-            plugins: Box::new(self.plugins.set.subscribe()),
+            plugins: Box::new(CurrentJobs(self.plugins.set.subscribe())),
         };
         let trust = StoreTrust::new(self.deps.options.confirm_empty_store)
             .following(self.admission.knowledge.subscribe());

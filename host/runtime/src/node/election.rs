@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use aedile_control::compat::{LeasePolicy, picomq_lease};
+use aedile_control::model::error::chain;
+use aedile_control::model::status::lease_statuses;
 use aedile_lease::{Keeper, LeaseName, LeaseOptions};
 
-use crate::control::picomq::compat::{LeasePolicy, picomq_lease};
-use crate::model::error::chain;
-use crate::model::status::lease_statuses;
 use crate::node::context::NodeContext;
 
 /// The keeper that elects a leader and, on request, one that occupies PicoMQ's row.

@@ -5,18 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control as control;
+use aedile_control::model::activity::Activity;
+use aedile_control::model::error::chain;
+use aedile_control::model::wait::WaitCause;
+use aedile_control::node::listings::Listings;
+use aedile_control::{Heartbeat, JobState, Role, Status, StopFile, WantedState, zone_rules};
 use aedile_log::NodeRecord;
 use aedile_state::Mode;
 use tokio_util::sync::CancellationToken;
 
-use crate::control;
-use crate::control::listings::Listings;
-use crate::model::activity::Activity;
-use crate::model::error::chain;
-use crate::model::heartbeat::Heartbeat;
-use crate::model::status::{JobState, Role, Status, StopFile, WantedState};
-use crate::model::timetable::zone_rules;
-use crate::model::wait::WaitCause;
 use crate::node::activity_row::{ActivityReport, ActivityRow};
 use crate::node::context::NodeContext;
 use crate::node::row_name::RowName;

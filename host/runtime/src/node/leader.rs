@@ -5,14 +5,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant, watch};
+use aedile_control::SHARED_LEASE;
+use aedile_control::leases::lease_history::record;
 use aedile_lease::{Authority, Keeper, Leadership, Term};
 use aedile_log::{LogHealth, RunRecord};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::eligibility::Ineligible;
-use crate::control::SHARED_LEASE;
-use crate::control::lease_history::record;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::scheduler::{LeaderIdentity, TermContext, run_term};

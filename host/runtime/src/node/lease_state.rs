@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use aedile_clock::watch;
+use aedile_control::leases::lease_history::LeaseHistory;
+use aedile_control::model::lock;
+use aedile_control::{NamedLease, Role};
+use aedile_guard::backend::Live;
 use aedile_lease::{Keeper, Leadership};
 
 use super::lost_freeze::SeenFreeze;
-use crate::backend::Live;
-use crate::control::lease_history::LeaseHistory;
-use crate::model::lock;
-use crate::model::status::{NamedLease, Role};
 use crate::tasks::TermTasks;
 
 /// Follows the name of a holder that is a PicoMQ node.

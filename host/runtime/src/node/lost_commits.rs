@@ -4,18 +4,20 @@
 
 use std::sync::Arc;
 
+use aedile_backup::admission::lost_commits::{Decision, Former, consequences, lost_successes};
+use aedile_control as control;
+use aedile_control::failover::lost_commits::WAIT_REASON;
+use aedile_control::revisions::rollback::AUTOMATIC_AUTHOR;
+use aedile_control::runs::requested::finish::KeyWriter as _;
+use aedile_control::{
+    Action, ControlError, LossRecord, ModuleRef, Record, WriteOptions, WriteOutcome,
+    requested_grants, write_revision,
+};
 use aedile_log::{Log, LogError, Loss, mark_settled, pinned, unsettled_loss};
 use aedile_state::{Command, Entry, State, codec};
 
 use super::context::NodeContext;
 use super::lost_freeze;
-use crate::admission::lost_commits::{Decision, Former, consequences, lost_successes};
-use crate::control::approval::requested_grants;
-use crate::control::lost_commits::{LossRecord, WAIT_REASON};
-use crate::control::requested::finish::KeyWriter as _;
-use crate::control::rollback::AUTOMATIC_AUTHOR;
-use crate::control::write::{WriteOptions, write_revision};
-use crate::control::{self, Action, ControlError, ModuleRef, Record, WriteOutcome};
 
 /// How many actions a loss's record names, and how many the reason of a wait does.
 const MAX_RECORDED: usize = 20;

@@ -6,15 +6,16 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::LeaseStatus;
+use aedile_control::leases::lease_history::outcome;
+use aedile_control::model::status::lease_statuses;
+use aedile_control::model::{elapsed, lock};
 use aedile_lease::Leadership;
 use aedile_log::{Log, LogError, RunRecord, append_witness, for_term};
 use aedile_state::Mode;
 
 use super::context::NodeContext;
-use crate::control;
-use crate::control::lease_history::outcome;
-use crate::model::status::{LeaseStatus, lease_statuses};
-use crate::model::{elapsed, lock};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many records of the lease history are searched for a later decision.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aedile_control::model::error::chain;
 use aedile_lease::{LeaseError, LeaseGroup, LeaseOptions};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::model::error::chain;
 use crate::node::context::NodeContext;
 use crate::node::leader::Leader;
 

@@ -6,18 +6,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_control as control;
+use aedile_control::compat::DialectStatus;
+use aedile_control::hold::Target;
+use aedile_control::model::activity::Running;
+use aedile_control::{ArchiveHealth, Heartbeat, KnownFacts, Record, Status, UndeleteWindow};
 use aedile_lease::{Freezer, Leadership};
 use aedile_log::{Log, RunRecord};
 use aedile_state::ObjectId;
 use aedile_storage::Store;
 
-use crate::control::job_health::roster::KnownFacts;
-use crate::control::picomq::compat::DialectStatus;
-use crate::control::picomq::hold::Target;
-use crate::control::{self, Record};
-use crate::model::activity::Running;
-use crate::model::heartbeat::{ArchiveHealth, Heartbeat};
-use crate::model::status::{Status, UndeleteWindow};
 use crate::node::context::NodeContext;
 use crate::node::status::StatusBuilder;
 
@@ -95,7 +93,7 @@ impl Observer {
     }
 
     /// The jump of the database clock for which age-based decisions are paused.
-    pub fn clock_jump(&self) -> Option<crate::backend::ClockJump> {
+    pub fn clock_jump(&self) -> Option<aedile_guard::backend::ClockJump> {
         self.context.clock_guard.jump()
     }
 

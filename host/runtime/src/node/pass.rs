@@ -5,19 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aedile_control::leases::lease_history::{add_problems, record};
+use aedile_control::leases::open_terms::SINCE;
+use aedile_control::runs::requested::queue::runnable_runs;
+use aedile_control::{Outcome, PassTotals, Reclaimed, RuntimeError, StopProgress, WithReclaimed};
 use aedile_engine::Control;
+use aedile_guard::backend::{Backend as _, BackendError, Live};
 use aedile_lease::{Authority, Keeper, Leadership, Term};
+use aedile_picomq::update_parked;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Backend as _, BackendError, Live};
-use crate::control::lease_history::{add_problems, record};
-use crate::control::open_terms::SINCE;
-use crate::control::requested::queue::runnable_runs;
-use crate::guard::update_parked;
-use crate::model::error::RuntimeError;
-use crate::model::reclaimed::{Reclaimed, WithReclaimed};
-use crate::model::report::{Outcome, PassTotals};
-use crate::model::stop_progress::StopProgress;
 use crate::node::context::NodeContext;
 use crate::node::election::Election;
 use crate::node::lease_state::{PICOMQ_HOLDER_HINT, frozen_message};
@@ -100,7 +97,7 @@ async fn run_admitted(
     check_selection(context)?;
     // A pass that cannot use the store must not displace PicoMQ.
     if election.keeper.options().take_over
-        && let Some(reason) = crate::guard::store::verify_objects(
+        && let Some(reason) = aedile_guard::store::verify_objects(
             &context.deps.log,
             &context.deps.store,
             &context.deps.options,

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use aedile_backup::admission::facts::Facts;
+use aedile_backup::admission::id::StoreId;
+use aedile_backup::admission::judge::AdmissionVerdict;
+use aedile_backup::admission::occupancy::{Database as _, Peer};
+use aedile_backup::admission::presence::{LeaseProgress, Phase, Presence, REFRESH, next_report};
+use aedile_backup::admission::survey::ANSWER_LIMIT;
+use aedile_backup::catalog::Tailed;
+use aedile_control::Role;
+use aedile_control::model::heartbeat::PresenceReport;
+use aedile_control::model::{elapsed, lock};
 use aedile_storage::StorageError;
 
 use super::context::NodeContext;
-use crate::admission::facts::Facts;
-use crate::admission::id::StoreId;
-use crate::admission::judge::AdmissionVerdict;
-use crate::admission::occupancy::{Database as _, Peer};
-use crate::admission::presence::{LeaseProgress, Phase, Presence, REFRESH};
-use crate::admission::survey::ANSWER_LIMIT;
-use crate::backend::Tailed;
-use crate::model::heartbeat::PresenceReport;
-use crate::model::status::Role;
-use crate::model::{elapsed, lock};
 
 /// How long the database, and then the store, may delay a stop.
 const RELEASE_LIMIT: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub(super) async fn write(
     let at = deps.clock.unix().0;
     let presence = Presence {
         phase,
-        report: PresenceReport::after(&id, own.iter().chain(earlier.iter().copied())),
+        report: next_report(&id, own.iter().chain(earlier.iter().copied())),
         at,
         database: deps.log.addresses(),
         leases,

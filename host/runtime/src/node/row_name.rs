@@ -5,13 +5,12 @@
 //! process uses the node's name until it has evidence of another that is running: that one renews a
 //! lease, or overwrites the row. It then adds a suffix.
 
+use aedile_backup::admission::occupancy::Peer;
 use aedile_clock::BootInstant;
+use aedile_control::{Heartbeat, LeaseStatus, Role, Status};
 use aedile_log::LogError;
 use aedile_state::Mode;
 
-use crate::admission::occupancy::Peer;
-use crate::model::heartbeat::Heartbeat;
-use crate::model::status::{LeaseStatus, Role, Status};
 use crate::node::archive_monitor::absent_since;
 use crate::node::context::NodeContext;
 

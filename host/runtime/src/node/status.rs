@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::hold::Holds;
+use aedile_control::model::report::left;
+use aedile_control::node::stop_file::StopList;
+use aedile_control::parked::is_conflict;
+use aedile_control::{Backlog, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
 use aedile_log::{LogHealth, View};
+use aedile_picomq::{DeferReason, window_cutoff};
 use aedile_state::{ObjectId, Operation};
 
 use super::context::NodeContext;
-use crate::control::picomq::hold::Holds;
-use crate::control::picomq::parked::is_conflict;
-use crate::control::stop_file::StopList;
-use crate::guard::{DeferReason, window_cutoff};
-use crate::model::report::left;
-use crate::model::status::{Backlog, OrphanStatus, Role, Status, StopFile, UndeleteWindow};
 use crate::source::JobSet;
 
 /// The minimum time between two builds of the status in the background. It grows with the number of

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_control::model::lock;
 use aedile_storage::Store;
 
 use super::eligibility::Ineligible;
-use crate::model::lock;
 
 /// Whether this node can use the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

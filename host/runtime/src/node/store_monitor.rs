@@ -6,18 +6,16 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aedile_backup::archive::head::Head;
+use aedile_backup::catalog::Tailed;
+use aedile_control::compat::picomq_lease;
+use aedile_control::model::lock;
+use aedile_control::model::status::{is_gone, lease_statuses};
+use aedile_control::{Heartbeat, Role, RuntimeError};
+use aedile_guard::StoreVerdict;
+use aedile_guard::store::verify_objects;
 use aedile_log::LogError;
 
-use crate::archive::head::Head;
-use crate::backend::Tailed;
-use crate::control::picomq::compat::picomq_lease;
-use crate::guard::StoreVerdict;
-use crate::guard::store::verify_objects;
-use crate::model::error::RuntimeError;
-use crate::model::heartbeat::Heartbeat;
-use crate::model::lock;
-use crate::model::status::Role;
-use crate::model::status::{is_gone, lease_statuses};
 use crate::node::context::NodeContext;
 use crate::node::store_health::StoreAccess;
 
@@ -119,7 +117,7 @@ async fn probe(context: &NodeContext) -> Probe {
             .refusal()
             .map_or(Probe::Accepted, |reason| Probe::Refused(reason.to_owned())),
         Ok(Err(RuntimeError::Storage(error))) => Probe::Failed(error),
-        Ok(Err(error)) => Probe::Failed(crate::model::error::chain(&error)),
+        Ok(Err(error)) => Probe::Failed(aedile_control::model::error::chain(&error)),
         Err(elapsed) => Probe::Failed(elapsed.to_string()),
     }
 }

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, watch};
+use aedile_control::Status;
 use aedile_lease::Keeper;
 use tokio_util::sync::CancellationToken;
 
 use super::eligibility::Ineligible;
-use crate::model::status::Status;
 use crate::node::context::NodeContext;
 use crate::node::heartbeat::HeartbeatWriter;
 use crate::node::leader::{EndCause, Leader, POLL_INTERVAL};
@@ -164,7 +164,7 @@ impl Supervisor {
                 caught = self.context.deps.log.catch_up(wait) => match caught {
                     Ok(_) => self.context.caught_up.store(true, Ordering::Relaxed),
                     Err(error) => {
-                        let error = crate::model::error::chain(&error);
+                        let error = aedile_control::model::error::chain(&error);
                         let reason = format!("not caught up with the log: {error}");
                         self.leader.set_eligible(Err(Ineligible::Fault(reason)));
                         self.publish();

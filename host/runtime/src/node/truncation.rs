@@ -7,6 +7,8 @@ use std::convert::Infallible;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use aedile_control::model::lock;
+use aedile_guard::backend::{Backend as _, BackendError, Live};
 use aedile_log::{ArchiveRequest, SnapshotControl, SnapshotRole};
 use aedile_state::Mode;
 use tokio_util::sync::CancellationToken;
@@ -14,8 +16,6 @@ use tokio_util::sync::CancellationToken;
 use super::archive_health::Writer;
 use super::context::NodeContext;
 use super::status::StatusBuilder;
-use crate::backend::{Backend as _, BackendError, Live};
-use crate::model::lock;
 use crate::scheduler::backups::writes_backups;
 use crate::source::JobSet;
 use crate::tasks::TermTasks;

@@ -3,20 +3,16 @@
 use std::sync::Arc;
 
 use aedile_clock::SharedClock;
+use aedile_control::{JobSpec, Origin, ProposedConfigs, RuntimeError, RuntimeOptions};
 use aedile_engine::Engine;
 use aedile_log::{Reader, View};
+use aedile_outbound::services::Assumptions;
+use aedile_outbound::{HttpAccess, Services};
 use aedile_storage::Store;
 use futures_util::future::BoxFuture;
 
 use super::run::DryRun;
 use super::{NotExercised, Plan, TickReport};
-use crate::backend::http::HttpAccess;
-use crate::backend::services::{Assumptions, Services};
-use crate::control::ProposedConfigs;
-use crate::model::error::RuntimeError;
-use crate::model::options::RuntimeOptions;
-use crate::model::origin::Origin;
-use crate::model::spec::JobSpec;
 use crate::scheduler::{JobPass, Ticker as _};
 use crate::source::{GrantSource, load};
 

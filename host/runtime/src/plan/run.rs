@@ -4,8 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::model::entropy::Entropy;
+use aedile_control::node::stop_file;
+use aedile_control::{
+    ListedService, Reclaimed, RuntimeError, RuntimeOptions, WithReclaimed, held_key, shown_result,
+};
 use aedile_engine::{Control, Engine};
+use aedile_guard::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
+use aedile_guard::{Guards, StoreTrust};
 use aedile_log::{Reader, View};
+use aedile_outbound::Services;
+use aedile_outbound::services::Assumptions;
+use aedile_picomq::{Gc, Window};
 use aedile_storage::{Store, object_key};
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -13,17 +23,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     NotExercised, Plan, PlanTotals, PlannedOrphan, PlannedOrphans, PlannedTicks, TickReport,
 };
-use crate::backend::services::{Assumptions, Services};
-use crate::backend::{Backend as _, ClockGuard, DatabaseTime, Dry, Effects};
-use crate::control::held::held_key;
-use crate::control::listings::ListedService;
-use crate::control::stop_file;
-use crate::guard::{Gc, Guards, StoreTrust, Window};
-use crate::model::entropy::Entropy;
-use crate::model::error::RuntimeError;
-use crate::model::not_exercised::shown_result;
-use crate::model::options::RuntimeOptions;
-use crate::model::reclaimed::{Reclaimed, WithReclaimed};
 use crate::scheduler::{JobPass, LeaderIdentity, TickResult, Ticker, drain, left_over, tick};
 use crate::source::{DeploySource, LoadedJob, Sources, load_timeout};
 use crate::tasks::TermTasks;

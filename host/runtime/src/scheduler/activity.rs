@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_control::RunTrigger;
+use aedile_control::model::activity::{Activity, Running};
+use aedile_control::model::lock;
 
 use super::TickResult;
 use crate::host::log_buffer::LogBuffer;
 use crate::host::notes::TickRecorder;
-use crate::model::activity::{Activity, Running};
-use crate::model::lock;
-use crate::model::trigger::RunTrigger;
 
 /// A shorter run is not reported, so that ordinary ticks cause no heartbeats.
 const REPORTED_AFTER: Duration = Duration::from_secs(1);

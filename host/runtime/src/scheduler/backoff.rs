@@ -5,13 +5,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use aedile_clock::{BootInstant, UnixMillis};
+use aedile_control::RunTrigger;
+use aedile_control::revisions::state_version;
+use aedile_guard::backend::Backend as _;
+use aedile_guard::keys::PLUGINS;
 
 use super::status::TickStatus;
 use super::{TermContext, TickResult, cron, last_run};
-use crate::backend::Backend as _;
-use crate::control::state_version;
-use crate::guard::keys::PLUGINS;
-use crate::model::trigger::RunTrigger;
 
 /// The delay after a failed scheduled tick. It carries over to this node's next term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

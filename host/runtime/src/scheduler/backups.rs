@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::BootInstant;
+use aedile_control::model::timetable::Timetable;
+use aedile_control::revisions::decisions::is_decision;
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_log::View;
 use aedile_state::codec;
 
 use super::TermContext;
-use crate::backend::{Backend, BackendError};
-use crate::control::decisions::is_decision;
-use crate::model::timetable::Timetable;
 use crate::source::{JobSet, LoadedJob};
 
 /// The grant that makes a plugin responsible for backups, whatever its name.

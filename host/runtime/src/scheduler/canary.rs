@@ -11,20 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{Mutant, UnixMillis, mutant};
+use aedile_control::model::schedule::Failure;
+use aedile_control::model::tick::TickOutcome;
+use aedile_control::{RunOutcome, why_unproven};
 use aedile_engine::Control;
+use aedile_guard::Guards;
+use aedile_guard::backend::{Answers, Backend as _, BackendError, Dry, Live};
 use aedile_log::View;
+use aedile_picomq::Gc;
 
 use self::actions::{Actions, shows_effects};
 use self::progress::{CanaryProgress, CanaryStep, Comparison, LiveEnd, Occasion, Stakes};
 use super::{JobStats, LeaderIdentity, tick_on};
-use crate::backend::{Answers, Backend as _, BackendError, Dry, Live};
-use crate::control::unproven::why_unproven;
-use crate::guard::Gc;
-use crate::guard::Guards;
 use crate::host::run::CurrentRun;
-use crate::model::outcome::RunOutcome;
-use crate::model::schedule::Failure;
-use crate::model::tick::TickOutcome;
 use crate::source::{Canary, LoadedJob};
 use crate::tasks::TermTasks;
 
@@ -75,7 +74,7 @@ pub(crate) async fn step(
             return update(&|progress| progress.postponed(&reason, Duration::ZERO));
         }
     };
-    let seed = crate::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
+    let seed = aedile_control::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
     let retried_input = with_progress(stats, canary, |progress| {
         let found_earlier = why_unproven(&view.state, loaded.name(), canary.revision);
         progress.unproven = found_earlier.or(progress.unproven.take());
@@ -244,9 +243,9 @@ mod tests {
 
     #[test]
     fn only_an_invented_answer_of_its_own_excuses_a_canary() {
-        use crate::model::not_exercised::{DataSource, NotExercised};
-        use crate::model::plan::PlannedCommand;
-        use crate::model::tick::describe;
+        use aedile_control::model::not_exercised::{DataSource, NotExercised};
+        use aedile_control::model::plan::PlannedCommand;
+        use aedile_control::model::tick::describe;
         use aedile_engine::{LimitName, TickEnd};
 
         let trap = describe(&TickEnd::Trap {

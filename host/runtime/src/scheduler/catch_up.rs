@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_control::failover::losses;
+use aedile_control::model::timetable::Cron;
 use aedile_state::State;
 use serde_json::Value;
 
 use super::last_run;
 use super::policy::attempts::Ending;
-use crate::control::losses;
-use crate::model::timetable::Cron;
 use crate::source::LoadedJob;
 
 /// How many of the latest times get a run of their own.

@@ -7,19 +7,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_control::model::elapsed;
+use aedile_control::model::timetable::{Cron, Timetable};
+use aedile_control::revisions::cron_history::{is_in_force, records, since_set};
+use aedile_control::revisions::upgrade::former_offset;
+use aedile_control::status::job_health::due::CRON_RUNS as DONE_PREFIX;
+use aedile_control::{Origin, Problem, Record};
+use aedile_guard::Guards;
+use aedile_guard::backend::Backend;
 use aedile_state::{Command, State};
 
 use super::{last_run, open_run};
-use crate::backend::Backend;
-use crate::control::Record;
-use crate::control::cron_history::{is_in_force, records, since_set};
-use crate::control::job_health::due::CRON_RUNS as DONE_PREFIX;
-use crate::control::upgrade::former_offset;
-use crate::guard::Guards;
-use crate::model::elapsed;
-use crate::model::origin::Origin;
-use crate::model::report::Problem;
-use crate::model::timetable::{Cron, Timetable};
 use crate::source::{JobSet, LoadedJob};
 
 /// Key prefix of the schedule that the last run belongs to. It is empty while none is in force.

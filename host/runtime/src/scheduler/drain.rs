@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
+use aedile_control::model::report::{LeftObject, left};
+use aedile_control::model::timetable::Timetable;
 use aedile_engine::Grant;
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, BackendError};
+use aedile_picomq::{DeferReason, Gc};
 use aedile_state::State;
 
 use super::rerun::{PassActivity, Rerun};
 use super::status::{TickStatus, Work};
 use super::{TickResult, audit};
-use crate::backend::{Backend, BackendError};
-use crate::guard::Gc;
-use crate::guard::{DeferReason, Guards};
-use crate::model::report::{LeftObject, left};
-use crate::model::timetable::Timetable;
 use crate::source::{JobSet, LoadedJob};
 
 /// A pass gives up on a plugin after this many ticks.
@@ -163,11 +163,11 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
 
 /// The objects that remain after a pass, by reason.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Remaining {
+pub struct Remaining {
     pub(crate) parked: Vec<LeftObject>,
-    pub(crate) conflicts: Vec<LeftObject>,
+    pub conflicts: Vec<LeftObject>,
     pub(crate) failed: Vec<LeftObject>,
-    pub(crate) refused: Vec<LeftObject>,
+    pub refused: Vec<LeftObject>,
     /// Marks that are protected by a hold.
     pub(crate) held: Vec<LeftObject>,
     /// Marks that are still inside the undelete window.
@@ -176,7 +176,7 @@ pub(crate) struct Remaining {
 
 /// Classifies the remaining marks and the refusals. Marks with a sequence number below
 /// `until` existed when the pass began, so a plugin should have handled them.
-pub(crate) async fn left_over<B: Backend>(gc: &Gc<B>, state: &State, until: u64) -> Remaining {
+pub async fn left_over<B: Backend>(gc: &Gc<B>, state: &State, until: u64) -> Remaining {
     // What cannot be read is reported as held.
     let _ = gc.load_held_streams(state).await;
     let mut left_over = Remaining::default();
@@ -222,7 +222,7 @@ pub(crate) async fn left_over<B: Backend>(gc: &Gc<B>, state: &State, until: u64)
     }
     for (id, text) in gc.refusals() {
         let operation = state.mark(id).map_or("none", |(_, operation)| {
-            crate::model::report::operation_name(operation)
+            aedile_control::model::report::operation_name(operation)
         });
         left_over.refused.push(LeftObject {
             id: id.0,

@@ -1,5 +1,7 @@
 //! Ends a scheduled run that has failed or was missed, and reports it.
 
+use aedile_control::{RunDetail, RunTrigger, awaits_approval, retry_advice};
+use aedile_guard::backend::Backend as _;
 use chrono::DateTime;
 
 use super::open_run::OpenRun;
@@ -8,11 +10,6 @@ use super::policy::attempts::Ending;
 use super::recorded_schedule::RecordedSchedule;
 use super::runner::Runner;
 use super::waiting::Waiting;
-use crate::backend::Backend as _;
-use crate::control::held::awaits_approval;
-use crate::control::unsettled::retry_advice;
-use crate::model::run_detail::RunDetail;
-use crate::model::trigger::RunTrigger;
 use crate::source::LoadedJob;
 
 /// Gives up the open run, if it has reached its end. Returns why, and when the next one is due.

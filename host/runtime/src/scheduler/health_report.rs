@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use aedile_clock::{BootInstant, SharedClock, UnixMillis};
+use aedile_control::model::elapsed;
+use aedile_control::model::timetable::Timetable;
+use aedile_control::model::totals::Totals;
+use aedile_control::model::wait::Wait;
+use aedile_control::status::job_health::ALERT_DELAY;
+use aedile_control::status::job_health::facts::{AfterTick, Event, Tick};
+use aedile_control::{Attempt, Items, RunOutcome, RunResult, RunTrigger};
 
 use super::status::{Settlement, TickStatus};
 use super::{Leader, TickResult};
-use crate::control::job_health::ALERT_DELAY;
-use crate::control::job_health::facts::{AfterTick, Attempt, Event, RunResult, Tick};
-use crate::model::elapsed;
-use crate::model::outcome::RunOutcome;
-use crate::model::timetable::Timetable;
-use crate::model::totals::Totals;
-use crate::model::trigger::{Items, RunTrigger};
-use crate::model::wait::Wait;
 use crate::source::LoadedJob;
 use crate::tasks::health::LedJob;
 

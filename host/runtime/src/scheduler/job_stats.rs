@@ -5,26 +5,24 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, mutant, watch};
+use aedile_control::model::entropy::Entropy;
+use aedile_control::model::runs::{is_interim, is_same_entry};
+use aedile_control::model::schedule::{CircuitBreaker, FailurePolicy};
+use aedile_control::model::wait::Wait;
+use aedile_control::model::{lock, millis};
+use aedile_control::node::stop_file::StopList;
+use aedile_control::{
+    JobReport, JobSpec, JobState, LastTick, Permissions, RunTrigger, WantedState,
+};
 use aedile_log::RunRecord;
 
-use super::TickResult;
 use super::activity::Activities;
 use super::backoff::Backoff;
 use super::canary::progress::CanaryProgress;
 use super::custom_metrics::CustomMetrics;
 use super::probation::{Probation, ProbationVerdict};
 use super::status::TickStatus;
-use super::{health_report, metrics};
-use crate::control::stop_file::StopList;
-use crate::model::entropy::Entropy;
-use crate::model::heartbeat::Permissions;
-use crate::model::runs::{is_interim, is_same_entry};
-use crate::model::schedule::{CircuitBreaker, FailurePolicy};
-use crate::model::spec::JobSpec;
-use crate::model::status::{JobReport, JobState, LastTick, WantedState};
-use crate::model::trigger::RunTrigger;
-use crate::model::wait::Wait;
-use crate::model::{lock, millis};
+use super::{TickResult, health_report, metrics};
 use crate::source::{JobSet, LoadedJob};
 
 /// Runs kept in memory.

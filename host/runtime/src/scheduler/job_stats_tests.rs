@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SystemClock;
+use aedile_control::model::entropy::Entropy;
+use aedile_control::model::schedule::{Failure, FailurePolicy};
+use aedile_control::node::stop_file::StopList;
+use aedile_control::{JobState, RunTrigger};
 
 use super::probation::ProbationVerdict;
 use super::{JobStats, TickResult};
-use crate::control::stop_file::StopList;
-use crate::model::entropy::Entropy;
-use crate::model::schedule::{Failure, FailurePolicy};
-use crate::model::status::JobState;
-use crate::model::trigger::RunTrigger;
 use crate::source::{JobSet, LoadedJob};
 use crate::tests::cluster::kv_ttl;
 

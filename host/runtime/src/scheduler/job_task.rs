@@ -6,7 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, mutant, watch};
+use aedile_control::model::lineage;
+use aedile_control::model::tick::LEASE_LOST;
+use aedile_control::model::timetable::Timetable;
+use aedile_control::model::wait::Wait;
+use aedile_control::model::watchdog::{STALL_LIMIT, Watched};
+use aedile_control::node::stop_file::StopList;
+use aedile_control::revisions::rollback::is_withdrawn;
+use aedile_control::revisions::unchanged::equivalent_revisions;
+use aedile_control::{RunTrigger, SHARED_LEASE};
 use aedile_engine::Grant;
+use aedile_guard::backend::{Backend as _, ClockJump};
 use aedile_log::View;
 use aedile_state::State;
 use futures_util::future::OptionFuture;
@@ -28,17 +38,6 @@ use super::term::GRACE;
 use super::waiting::Waiting;
 use super::wakeups::Alarm;
 use super::{TermContext, TickResult, ownership, rollout};
-use crate::backend::{Backend as _, ClockJump};
-use crate::control::SHARED_LEASE;
-use crate::control::rollback::is_withdrawn;
-use crate::control::stop_file::StopList;
-use crate::control::unchanged::equivalent_revisions;
-use crate::model::lineage;
-use crate::model::tick::LEASE_LOST;
-use crate::model::timetable::Timetable;
-use crate::model::trigger::RunTrigger;
-use crate::model::wait::Wait;
-use crate::model::watchdog::{STALL_LIMIT, Watched};
 use crate::source::{JobSet, LoadedJob};
 
 /// A waiting task wakes this often, which shows the watchdog that it is only idle.

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_control::revisions::unchanged::equivalent_revisions;
+use aedile_control::status::job_health::due::INTERVAL_RUNS as PREFIX;
 use aedile_state::{Command, State};
 
 use super::TickResult;
-use crate::control::job_health::due::INTERVAL_RUNS as PREFIX;
-use crate::control::unchanged::equivalent_revisions;
 use crate::source::LoadedJob;
 
 /// Shorter intervals are never recorded: a handover takes about as long.

@@ -1,6 +1,7 @@
 //! Per-tick metrics.
 
-use crate::backend::metrics::labels;
+use aedile_guard::backend::metrics::labels;
+
 use crate::scheduler::TickResult;
 use crate::source::LoadedJob;
 

@@ -35,7 +35,7 @@ mod revisions;
 mod rollout;
 mod runner;
 mod runs;
-pub(crate) mod status;
+pub mod status;
 mod step_down;
 mod tally;
 mod term;
@@ -44,15 +44,16 @@ mod unsaved;
 mod waiting;
 mod wakeups;
 
-pub(crate) use drain::{JobPass, Ticker, drain, left_over};
+pub use backups::BACKUP_GRANT;
+pub use drain::left_over;
+pub(crate) use drain::{JobPass, Ticker, drain};
 pub(crate) use job_stats::JobStats;
 pub(crate) use pass::Pass;
-pub(crate) use runner::Leader;
-pub(crate) use term::{TermContext, run_term};
-pub(crate) use tick::{LeaderIdentity, TickResult, tick, tick_on};
-
-pub use backups::BACKUP_GRANT;
 pub use policy::{
     CanaryStatus, Due, Inputs, LoadedVersions, Next, Policy, Queue, ScheduleChange, Ticked, Trigger,
 };
+pub(crate) use runner::Leader;
 pub use status::{Settlement, TickStatus, Work};
+pub(crate) use term::{TermContext, run_term};
+pub(crate) use tick::tick;
+pub use tick::{LeaderIdentity, TickResult, tick_on};

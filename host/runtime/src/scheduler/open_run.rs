@@ -6,19 +6,19 @@
 use std::time::Duration;
 
 use aedile_clock::{Mutant, UnixMillis, mutant};
+use aedile_control as control;
+use aedile_control::model::elapsed;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::timetable::Timetable;
+pub(super) use aedile_control::runs::resumable::open_run_key as key;
+use aedile_control::runs::run_mark::may_have_acted;
+use aedile_control::{Doubt, UnsettledRun};
 use aedile_state::{Command, State};
 use serde::{Deserialize, Serialize};
 
 use super::last_run;
 use super::policy::attempts::{Attempts, Event};
 use super::unsaved::Unsaved;
-use crate::control;
-pub(super) use crate::control::resumable::open_run_key as key;
-use crate::control::run_mark::may_have_acted;
-use crate::control::unsettled::{Doubt, UnsettledRun};
-use crate::model::elapsed;
-use crate::model::run_id::RunIdentity;
-use crate::model::timetable::Timetable;
 use crate::source::LoadedJob;
 
 /// Key prefix of the last attempt that ended with its term, but not in a crash.
@@ -194,7 +194,11 @@ impl OpenRun {
     pub(super) fn belongs_to(&self, state: &State, loaded: &LoadedJob) -> bool {
         (self.cron == cron_of(loaded) || !loaded.is_idempotent())
             && !matches!(loaded.timetable, Timetable::OnDemand)
-            && !control::read::is_removed_since(state, loaded.name(), self.revision)
+            && !aedile_control::revisions::read::is_removed_since(
+                state,
+                loaded.name(),
+                self.revision,
+            )
     }
 
     /// Whether a later cron time must not take its place.

@@ -14,15 +14,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aedile_clock::{Mutant, mutant};
+use aedile_control::SHARED_LEASE;
+use aedile_control::model::error::chain;
+use aedile_control::model::status::lease_statuses;
+use aedile_guard::backend::{Backend as _, BackendError};
 use aedile_log::{Log, LogError, View};
 use aedile_state::{Command, State};
 use tokio_util::sync::CancellationToken;
 
 use super::requests::QueueOwner;
-use crate::backend::{Backend as _, BackendError};
-use crate::control::SHARED_LEASE;
-use crate::model::error::chain;
-use crate::model::status::lease_statuses;
 
 /// Key prefix of the claims, which `PLUGIN/LEASE` follows.
 const PREFIX: &str = "aedile/plugin-lease/";

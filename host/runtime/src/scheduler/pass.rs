@@ -4,7 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aedile_control::model::lineage;
+use aedile_control::model::timetable::Timetable;
+use aedile_control::model::totals::Totals;
+use aedile_control::revisions::rollback::is_withdrawn;
+use aedile_control::runs::requested::queue::runnable_runs;
+use aedile_control::{Items, RunTrigger, run_in_doubt};
 use aedile_engine::Control;
+use aedile_guard::backend::{Backend as _, BackendError};
 use aedile_state::State;
 
 use super::drain::{MAX_TICKS, MAX_UNSEEN_TICKS, Ticker, drain};
@@ -15,14 +22,6 @@ use super::rerun::{PassActivity, Rerun};
 use super::runner::{Leader, Runner};
 use super::status::{TickStatus, Work};
 use super::{TickResult, audit, ownership};
-use crate::backend::{Backend as _, BackendError};
-use crate::control::new_runs::run_in_doubt;
-use crate::control::requested::queue::runnable_runs;
-use crate::control::rollback::is_withdrawn;
-use crate::model::lineage;
-use crate::model::timetable::Timetable;
-use crate::model::totals::Totals;
-use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{JobSet, LoadedJob};
 
 /// How long a tick waits for the holder of the plugin's previous lease.

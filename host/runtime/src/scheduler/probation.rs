@@ -5,14 +5,14 @@
 //! quarantine.
 
 use aedile_clock::{Mutant, mutant};
+use aedile_control::Items;
+use aedile_control::model::schedule::Failure;
+use aedile_control::revisions::probation::Marker;
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_log::Answer;
 
 use super::{TickResult, last_run};
-use crate::backend::{Backend, BackendError};
-use crate::control::probation::Marker;
-use crate::guard::Guards;
-use crate::model::schedule::Failure;
-use crate::model::trigger::Items;
 use crate::source::LoadedJob;
 
 /// The state of a revision's probation after a tick.

@@ -9,6 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
+use aedile_control::model::cluster_id;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::timetable::{Cron, Timetable};
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend as _, BackendError, Live};
 
 use super::catch_up::CatchUp;
 use super::health_report::HealthReporter;
@@ -17,11 +22,6 @@ use super::policy::Due;
 use super::policy::attempts::Ending;
 use super::unsaved::Unsaved;
 use super::{cron, last_run};
-use crate::backend::{Backend as _, BackendError, Live};
-use crate::guard::Guards;
-use crate::model::cluster_id;
-use crate::model::run_id::RunIdentity;
-use crate::model::timetable::{Cron, Timetable};
 use crate::source::LoadedJob;
 
 /// Delay before repeating a failed read of the database clock, or a failed write.

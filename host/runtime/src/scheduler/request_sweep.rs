@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, watch};
+use aedile_control as control;
+use aedile_control::model::error::chain;
+use aedile_control::runs::requested::finish::KeyWriter as _;
+use aedile_control::runs::requested::{finish, queue};
+use aedile_control::{ControlError, Heartbeat, JobState};
 use aedile_state::KeyWatch;
 
 use super::requests::QueueOwner;
-use crate::control::requested::finish::{self, KeyWriter as _};
-use crate::control::requested::queue;
-use crate::control::{self, ControlError};
-use crate::model::error::chain;
-use crate::model::heartbeat::Heartbeat;
-use crate::model::status::JobState;
 use crate::source::JobSet;
 
 const INTERVAL: Duration = Duration::from_secs(1);

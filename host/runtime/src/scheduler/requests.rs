@@ -1,4 +1,4 @@
-//! Serves one plugin's [requested runs](crate::control::requested), in their order.
+//! Serves one plugin's [requested runs](aedile_control::runs::requested), in their order.
 //!
 //! A request gets its outcome only after its last tick, so a crash cannot lose it. The next leader
 //! continues the run, perhaps repeating a tick, which commands are designed to tolerate.
@@ -7,7 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant};
+use aedile_control as control;
+use aedile_control::model::elapsed;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::runs::Run;
+use aedile_control::runs::requested::finish::{KeyWriter, decide};
+use aedile_control::runs::requested::queue;
+use aedile_control::runs::requested::queue::{Claim, Pending};
+use aedile_control::runs::run_mark::RunMark;
+use aedile_control::{
+    ControlError, RequestedRun, RunState, RunTrigger, SHARED_LEASE, Tables, WantedState,
+    run_in_doubt,
+};
 use aedile_engine::Grant;
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend as _, Live};
 use aedile_log::{Answer, Log};
 use aedile_state::{Command, State};
 use async_trait::async_trait;
@@ -20,21 +34,7 @@ use super::policy::{Queue, Trigger, request_attempts};
 use super::request_sweep::FILE_REMOVED;
 use super::status::Settlement;
 use super::tick::RunContext;
-use crate::backend::{Backend as _, Live};
-use crate::control::new_runs::run_in_doubt;
-use crate::control::requested::finish::{KeyWriter, decide};
-use crate::control::requested::lookup::Tables;
-use crate::control::requested::queue::{self, Claim, Pending};
-use crate::control::requested::{RequestedRun, RunState};
-use crate::control::run_mark::RunMark;
-use crate::control::{self, ControlError, SHARED_LEASE};
-use crate::guard::Guards;
 use crate::host::run::IdUse;
-use crate::model::elapsed;
-use crate::model::run_id::RunIdentity;
-use crate::model::runs::Run;
-use crate::model::status::WantedState;
-use crate::model::trigger::RunTrigger;
 use crate::source::{JobSet, LoadedJob};
 
 /// Maximum number of requests that one tick serves.

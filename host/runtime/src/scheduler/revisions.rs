@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use aedile_clock::{Mutant, mutant};
-use tokio_util::sync::CancellationToken;
-
-use super::TermContext;
-use crate::control::rollback::{
+use aedile_control as control;
+use aedile_control::model::not_exercised::NotExercised;
+use aedile_control::revisions::rollback::{
     AUTOMATIC_AUTHOR, back_to, builtin_with_schedule, limits_after_rollback, manual_rollback,
     rollback_target,
 };
-use crate::control::stand_in::has_effects;
-use crate::control::write::{WriteOptions, write_revision};
-use crate::control::{self, Action, Record, Revision, WriteOutcome};
-use crate::model::not_exercised::NotExercised;
+use aedile_control::{
+    Action, Record, Revision, WriteOptions, WriteOutcome, has_effects, write_revision,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::TermContext;
 use crate::source::{LoadedJob, Viability};
 
 /// How long the search for a version that can run may take. The last one tried then counts as such.
@@ -179,7 +180,7 @@ impl RevisionWriter<'_> {
             }
             Ok(WriteOutcome::Lost { .. } | WriteOutcome::Unchanged { .. }) => {}
             Err(error) => {
-                let error = crate::model::error::chain(&error);
+                let error = aedile_control::model::error::chain(&error);
                 tracing::warn!(plugin, revision = number, %action, %error, "failed to write an automatic revision");
             }
         }

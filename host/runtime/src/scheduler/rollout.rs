@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use aedile_control::model::schedule::Failure;
+use aedile_control::revisions::probation::has_passed_probation;
+use aedile_control::revisions::unproven::mark_unproven;
+use aedile_control::{RunOutcome, RunTrigger, awaited_promotion, held_key, why_unproven};
+use aedile_guard::backend::Backend as _;
 use tokio_util::sync::CancellationToken;
 
 use super::canary::progress::{CanaryStep, Occasion};
@@ -12,13 +17,6 @@ use super::revisions::RevisionWriter;
 use super::runs::RunRecorder;
 use super::status::{TickStatus, Work};
 use super::{TermContext, TickResult};
-use crate::backend::Backend as _;
-use crate::control::held::held_key;
-use crate::control::probation::has_passed_probation;
-use crate::control::unproven::{awaited_promotion, mark_unproven, why_unproven};
-use crate::model::outcome::RunOutcome;
-use crate::model::schedule::Failure;
-use crate::model::trigger::RunTrigger;
 use crate::source::{Canary, LoadedJob};
 
 /// Longest backoff of a revision that further failures would roll back.

@@ -8,23 +8,21 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_control::model::error::chain;
+use aedile_control::model::not_exercised::NotExercised;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::runs;
+use aedile_control::model::runs::Run;
+use aedile_control::model::totals::Totals;
+use aedile_control::{
+    Items, Reclaimed, RequestedRun, RunDetail, RunOutcome, RunTrigger, join_clauses,
+};
 use aedile_log::{
     Condition, Log, LogError, RowKind, RunHistory, RunRecord, delete_runs, record_runs,
 };
 
 use super::{Leader, TickResult};
-use crate::control::RequestedRun;
 use crate::host::notes::TickRecord;
-use crate::model::error::chain;
-use crate::model::join_clauses;
-use crate::model::not_exercised::NotExercised;
-use crate::model::outcome::RunOutcome;
-use crate::model::reclaimed::Reclaimed;
-use crate::model::run_detail::RunDetail;
-use crate::model::run_id::RunIdentity;
-use crate::model::runs::{self, Run};
-use crate::model::totals::Totals;
-use crate::model::trigger::{Items, RunTrigger};
 use crate::source::{Canary, LoadedJob};
 
 /// How long short ticks can stay unwritten.

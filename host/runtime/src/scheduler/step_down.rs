@@ -1,11 +1,11 @@
 //! Handles operators' step-down requests.
 
+use aedile_control as control;
+use aedile_control::StepDown;
+use aedile_guard::Guards;
+use aedile_guard::backend::Backend;
 use aedile_log::Answer;
 use aedile_state::Command;
-
-use crate::backend::Backend;
-use crate::control::{self, StepDown};
-use crate::guard::Guards;
 
 /// Takes the step-down request for this term, if any. It is deleted first, so that no
 /// successor acts on it.

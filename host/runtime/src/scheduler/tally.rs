@@ -1,13 +1,11 @@
 //! Adds up a run's ticks, so that each one's text describes the whole run. It has no clock or I/O.
 
 use aedile_clock::UnixMillis;
+use aedile_control::model::totals::Totals;
+use aedile_control::{RunDetail, RunOutcome, join_clauses};
 use aedile_log::RunRecord;
 
 use super::{LeaderIdentity, TickResult};
-use crate::model::join_clauses;
-use crate::model::outcome::RunOutcome;
-use crate::model::run_detail::RunDetail;
-use crate::model::totals::Totals;
 
 /// What a run has done so far.
 #[derive(Clone, Debug, Default)]
@@ -107,10 +105,10 @@ fn clause(totals: Totals) -> String {
 
 #[cfg(test)]
 mod tests {
+    use aedile_control::model::schedule::Failure;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::model::schedule::Failure;
 
     fn entry(epoch: u64, outcome: &str, mut detail: Value) -> RunRecord {
         (detail["run_id"], detail["ticks"]) = (json!("run"), json!(1));

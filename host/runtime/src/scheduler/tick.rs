@@ -6,28 +6,26 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_control::model::entropy::tick_seed;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::schedule::Failure;
+use aedile_control::model::tick::{TickOutcome, describe};
+use aedile_control::model::totals::Totals;
+use aedile_control::revisions::rollback::is_withdrawn;
+use aedile_control::revisions::state_version;
+use aedile_control::runs::run_mark::RunMark;
+use aedile_control::{Items, Reclaimed, RunOutcome, RunTrigger};
 use aedile_engine::{Control, Host, TRACES, TickEnd, TickInput, Usage, can_act_on_age};
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_log::View;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
 use super::status::{TickStatus, Work};
-use crate::backend::{Backend, BackendError};
-use crate::control::rollback::is_withdrawn;
-use crate::control::run_mark::RunMark;
-use crate::control::state_version;
-use crate::guard::Guards;
 use crate::host::PluginHost;
 use crate::host::notes::TickRecord;
 use crate::host::run::IdUse;
-use crate::model::entropy::tick_seed;
-use crate::model::outcome::RunOutcome;
-use crate::model::reclaimed::Reclaimed;
-use crate::model::run_id::RunIdentity;
-use crate::model::schedule::Failure;
-use crate::model::tick::{TickOutcome, describe};
-use crate::model::totals::Totals;
-use crate::model::trigger::{Items, RunTrigger};
 use crate::source::LoadedJob;
 use crate::tasks::TermTasks;
 use crate::tasks::files::file_bytes;
@@ -35,11 +33,11 @@ use crate::tasks::handover::Reprieve;
 
 /// The node and epoch of the current term.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderIdentity {
+pub struct LeaderIdentity {
     /// Name of this node.
-    pub(crate) node: String,
+    pub node: String,
     /// Epoch of the lease.
-    pub(crate) epoch: u64,
+    pub epoch: u64,
 }
 
 /// The run of a live tick, and the requests that it serves. The default is that of a dry run.
@@ -61,34 +59,42 @@ pub(crate) struct RunContext {
 
 /// The result of a tick.
 #[derive(Clone, Debug)]
-pub(crate) struct TickResult {
+pub struct TickResult {
     pub(crate) started: UnixMillis,
     /// The database time given to the plugin; `None` if it was unavailable.
     pub(crate) now: Option<UnixMillis>,
     /// The run that it belongs to.
     pub(crate) context: RunContext,
-    pub(crate) took: Duration,
-    pub(crate) end: TickOutcome,
-    pub(crate) more: bool,
+    /// How long it took.
+    pub took: Duration,
+    /// How it ended.
+    pub end: TickOutcome,
+    /// Whether it has asked for another tick.
+    pub more: bool,
     /// Whether it had been asked to stop by the time it ended.
     pub(crate) was_stopped: bool,
-    pub(crate) done: u64,
-    pub(crate) failed: u64,
+    /// The items that it reported as done.
+    pub done: u64,
+    /// The items that it reported as failed.
+    pub failed: u64,
     /// Objects deleted plus commands that changed the state.
-    pub(crate) effects: u64,
+    pub effects: u64,
     pub(crate) reclaimed: Reclaimed,
     /// Whether it made progress on work that spans several ticks.
     pub(crate) advanced: bool,
-    pub(crate) usage: Usage,
-    pub(crate) counters: BTreeMap<String, u64>,
-    pub(crate) gauges: BTreeMap<String, f64>,
+    /// The resources that it used.
+    pub usage: Usage,
+    /// The increments of its counters.
+    pub counters: BTreeMap<String, u64>,
+    /// The values of its gauges.
+    pub gauges: BTreeMap<String, f64>,
     /// The tick's log lines and call results.
-    pub(crate) noted: TickRecord,
+    pub noted: TickRecord,
 }
 
 impl TickResult {
     /// How it ended, as far as scheduling is concerned.
-    pub(crate) fn status(&self) -> TickStatus {
+    pub fn status(&self) -> TickStatus {
         match self.end.failure {
             Some(Failure::Retry(_)) if self.now.is_none() => TickStatus::NotStarted,
             Some(Failure::Retry(after)) => TickStatus::Retry(after),
@@ -318,7 +324,7 @@ pub(crate) async fn tick<B: Backend + std::fmt::Debug>(
 }
 
 /// Runs one tick on a view, with this seed. `wrap` can intercept its host calls.
-pub(crate) async fn tick_on<B: Backend + std::fmt::Debug>(
+pub async fn tick_on<B: Backend + std::fmt::Debug>(
     tasks: &Arc<TermTasks<B>>,
     loaded: &LoadedJob,
     identity: &LeaderIdentity,

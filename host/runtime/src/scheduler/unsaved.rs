@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, BackendError};
 use aedile_state::Command;
-
-use crate::backend::{Backend, BackendError};
-use crate::guard::Guards;
 
 /// The latest write of each key. They are appended together, and again after a failure.
 #[derive(Clone, Debug, Default)]

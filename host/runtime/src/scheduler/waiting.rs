@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use aedile_app_db::Turn;
 use aedile_clock::BootInstant;
-use aedile_database::Turn;
-
-use crate::model::wait::{Wait, WaitCause};
+use aedile_control::model::wait::{Wait, WaitCause};
 
 /// The delay before a tick is repeated. It doubles up to the second value.
 const FIRST_DELAY: Duration = Duration::from_secs(1);

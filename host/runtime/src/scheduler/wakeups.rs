@@ -6,12 +6,12 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
 use aedile_clock::{BootInstant, watch};
+use aedile_control::keys::key_subject::subject;
+use aedile_control::model::{lineage, lock};
+use aedile_guard::backend::{ClockJump, Live};
 use aedile_state::{KeyWatch, State};
 use tokio::sync::Notify;
 
-use crate::backend::{ClockJump, Live};
-use crate::control::key_subject::subject;
-use crate::model::{lineage, lock};
 use crate::source::JobSet;
 
 /// The alarms of one term's plugins.

@@ -4,7 +4,7 @@
 //! A file is loaded only after it is unchanged across two scans, so a partial copy is never
 //! loaded. If loading fails, the previous version keeps running and the file is retried
 //! when it changes, or after a delay if the failure can pass. The previous version is disabled
-//! if the new settings allow less, or if it may not [stand in](crate::control::stand_in) for them.
+//! if the new settings allow less, or if it may not [stand in](aedile_control::revisions::stand_in) for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,18 +15,16 @@ use std::task::Poll;
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, SharedClock, Workers};
+use aedile_control::model::error::chain;
+use aedile_control::revisions::stand_in::Behaviour;
+use aedile_control::{JobSpec, NO_STAND_IN, Origin, Problem, RunLimits};
 use aedile_engine::{Engine, check_deployable, shorten};
 use aedile_supply::Trust;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::SettingsFile;
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::load::{GrantSource, LoadedJob, load};
-use super::{Problem, SettingsFile};
-use crate::control::stand_in::{Behaviour, NO_STAND_IN};
-use crate::model::error::chain;
-use crate::model::origin::Origin;
-use crate::model::run_limits::RunLimits;
-use crate::model::spec::JobSpec;
 
 /// File metadata used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use aedile_control::model::error::chain;
+use aedile_control::model::tick::describe;
 use aedile_engine::{LimitName, LoadError, TickEnd};
-
-use crate::model::error::chain;
-use crate::model::tick::describe;
 
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -65,9 +64,9 @@ impl LoadFault<'_> {
 
 /// Why a plugin failed to load, with its name if known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LoadFailure {
+pub struct LoadFailure {
     pub(crate) plugin: Option<String>,
-    pub(crate) text: String,
+    pub text: String,
     pub(super) persistence: Persistence,
 }
 

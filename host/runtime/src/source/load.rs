@@ -4,20 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::model::error::chain;
+use aedile_control::model::schedule::Interval;
+use aedile_control::model::timetable::{Cron, Timetable};
+use aedile_control::revisions::settings::grant_argument;
+use aedile_control::revisions::stand_in::Behaviour;
+use aedile_control::{Builtin, JobSpec, Origin, Repetition, check_declared_lease, check_scope};
 use aedile_engine::{Engine, Grant, Grants, Manifest, Plugin};
 use futures_util::{StreamExt as _, stream};
 
 use super::failure::{LoadFailure, LoadFault, Persistence, backoff};
 use super::shared::SharedModule;
-use crate::control::repetition::Repetition;
-use crate::control::settings::{check_declared_lease, check_scope, grant_argument};
-use crate::control::stand_in::Behaviour;
-use crate::model::error::chain;
-use crate::model::options::Builtin;
-use crate::model::origin::Origin;
-use crate::model::schedule::Interval;
-use crate::model::spec::JobSpec;
-use crate::model::timetable::{Cron, Timetable};
 
 /// Keeps a plugin from ticking in a busy loop.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,10 +24,11 @@ const BUILTIN_RETRIES: u32 = 3;
 
 /// A plugin that is ready to run.
 #[derive(Clone, Debug)]
-pub(crate) struct LoadedJob {
+pub struct LoadedJob {
     /// The name in the manifest, with a suffix for an instance.
-    pub(crate) name: String,
-    pub(crate) plugin: Plugin,
+    pub name: String,
+    /// Its compiled module.
+    pub plugin: Plugin,
     /// Keeps a stored module available to other revisions and instances.
     pub(crate) _shared: Option<Arc<SharedModule>>,
     pub(crate) settings: JobSpec,
@@ -40,7 +38,7 @@ pub(crate) struct LoadedJob {
     /// Where the module came from.
     pub(crate) origin: Origin,
     /// Whether its module is part of this binary.
-    pub(crate) is_builtin: bool,
+    pub is_builtin: bool,
     /// `None` for a plugin file or an unchanged built-in plugin.
     pub(crate) revision: Option<u64>,
     /// A newer revision that makes dry runs alongside this one.
@@ -70,11 +68,13 @@ impl LoadedJob {
         imported.any(|function| FUNCTIONS.contains(&function.as_str()))
     }
 
-    pub(crate) fn manifest(&self) -> &Manifest {
+    /// Its module's manifest.
+    pub fn manifest(&self) -> &Manifest {
         self.plugin.manifest()
     }
 
-    pub(crate) fn name(&self) -> &str {
+    /// The job's name.
+    pub fn name(&self) -> &str {
         &self.name
     }
 
@@ -128,7 +128,7 @@ impl LoadedJob {
 
 /// Where a plugin's grants come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GrantSource {
+pub enum GrantSource {
     /// A built-in plugin receives the grants that its manifest requests.
     Builtin,
     /// The operator's settings.
@@ -178,7 +178,7 @@ async fn load_builtin(engine: &Engine, builtin: Builtin) -> Result<Arc<LoadedJob
 }
 
 /// Checks the grants, compiles the module and validates the configuration.
-pub(crate) async fn load(
+pub async fn load(
     engine: &Engine,
     bytes: Arc<[u8]>,
     mut settings: JobSpec,

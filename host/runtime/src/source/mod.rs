@@ -11,12 +11,11 @@ mod watch;
 
 pub(crate) use deployed::{RevisionLoader, Viability};
 pub use failure::{LoadFault, Persistence};
-pub(crate) use load::{Canary, GrantSource, LoadedJob, load};
+pub(crate) use load::Canary;
+pub use load::{GrantSource, LoadedJob, load};
 pub use settings::{
     SETTINGS_KEYS, SettingsError, check_keys, parse_settings, settings_of, settings_warnings,
     warnings_of,
 };
 pub use settings_file::SettingsFile;
-pub(crate) use watch::{DeploySource, JobSet, Sources, load_timeout};
-
-pub use crate::model::report::Problem;
+pub(crate) use watch::{CurrentJobs, DeploySource, JobSet, Sources, load_timeout};

@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use aedile_control::model::millis;
+use aedile_control::model::schedule::check_interval;
+use aedile_control::{
+    JobSpec, LimitChanges, RunLimits, Schedule, check_cron, check_lease, check_prefix, cron_warning,
+};
 use aedile_engine::{Limits, value};
 use aedile_storage::typo_distance;
 use toml::{Table, Value};
-
-use crate::control::{LimitChanges, Schedule, check_lease, check_prefix};
-use crate::model::millis;
-use crate::model::run_limits::RunLimits;
-use crate::model::schedule::check_interval;
-use crate::model::spec::JobSpec;
-use crate::model::timetable::{check_cron, cron_warning};
 
 /// An error in a settings file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -386,7 +384,7 @@ mod tests {
     #[test]
     fn an_empty_file_gives_the_default_grants() {
         let settings = parse_settings("").expect("valid");
-        assert_eq!(settings.grants, crate::control::DEFAULT_GRANTS);
+        assert_eq!(settings.grants, aedile_control::DEFAULT_GRANTS);
         assert!(settings.enabled && !settings.fenced && settings.kv_prefixes.is_empty());
         assert_eq!(serde_json::json!(settings.config), serde_json::json!({}));
     }

@@ -3,9 +3,9 @@
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use aedile_control::{JobSpec, RunLimits};
+
 use super::settings::parse_with_defaults;
-use crate::model::run_limits::RunLimits;
-use crate::model::spec::JobSpec;
 
 const MAX_BYTES: u64 = 1 << 20;
 

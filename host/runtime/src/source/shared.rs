@@ -6,15 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
+use aedile_control::model::error::chain;
+use aedile_control::model::lock;
+use aedile_control::{Builtin, ModuleRef, StoredModule};
 use aedile_engine::{Engine, Grants, Manifest, Plugin, check_deployable};
 use aedile_storage::{ModuleDigest, ModuleError, Store};
 use aedile_supply::Trust;
 use tokio::sync::{OnceCell, Semaphore};
 
-use crate::control::{ModuleRef, StoredModule};
-use crate::model::error::chain;
-use crate::model::lock;
-use crate::model::options::Builtin;
 use crate::source::failure::{LoadFailure, Persistence};
 
 /// How many configurations a module validates at a time. Each takes an instance's memory. The limit is

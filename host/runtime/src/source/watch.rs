@@ -6,7 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, Workers, watch};
+use aedile_control as control;
+use aedile_control::revisions::upgrade::LATER_BUILTINS;
+use aedile_control::runs::requested::queue;
+use aedile_control::{Builtin, Problem, RuntimeError, RuntimeOptions};
 use aedile_engine::Engine;
+use aedile_guard::backend::JobLookup;
 use aedile_log::View;
 use aedile_state::State;
 use aedile_storage::Store;
@@ -14,16 +19,9 @@ use notify::{RecommendedWatcher, RecursiveMode, Watcher};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::Problem;
 use super::deployed::{Deployed, Deployments, RevisionLoader};
 use super::directory::Directory;
 use super::load::{LoadedJob, load_builtins};
-use crate::backend::JobLookup;
-use crate::control;
-use crate::control::requested::queue;
-use crate::control::upgrade::LATER_BUILTINS;
-use crate::model::error::RuntimeError;
-use crate::model::options::{Builtin, RuntimeOptions};
 
 /// Minimum time between checks for new revisions. A busy log publishes views much faster.
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -85,15 +83,19 @@ impl JobSet {
     }
 }
 
-impl JobLookup for watch::Receiver<Arc<JobSet>> {
+/// The jobs that a node has loaded, as they change.
+#[derive(Debug)]
+pub(crate) struct CurrentJobs(pub(crate) watch::Receiver<Arc<JobSet>>);
+
+impl JobLookup for CurrentJobs {
     fn version(&self, plugin: &str) -> String {
-        let set = self.borrow();
+        let set = self.0.borrow();
         let loaded = set.plugins.get(plugin);
         loaded.map_or_else(String::new, |loaded| loaded.manifest().version.to_string())
     }
 
     fn is_fenced(&self, plugin: &str) -> bool {
-        let set = self.borrow();
+        let set = self.0.borrow();
         let loaded = set.plugins.get(plugin);
         loaded.is_some_and(|loaded| loaded.settings.fenced)
     }

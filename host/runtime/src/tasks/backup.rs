@@ -3,26 +3,25 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use aedile_backup::admission::id::READ_ONLY_KEY;
+use aedile_backup::archive::chain::Chain;
+use aedile_backup::archive::continuity::find_fork;
+use aedile_backup::archive::coverage::is_change;
+use aedile_backup::archive::head::{Addition, Head};
+use aedile_backup::archive::replay::Unusable;
+use aedile_backup::archive::serial::{last_written, note_failure, raise_serial};
+use aedile_backup::archive::{ArchiveError, replay};
 use aedile_clock::BootInstant;
+use aedile_control::ArchiveHealth;
+use aedile_control::model::lineage::{Lineage, is_pending};
+use aedile_control::model::lock;
 use aedile_engine::wit::Archive;
+use aedile_guard::backend::{Backend, BackendError};
+use aedile_guard::{Action, Guards, Permit};
 use aedile_log::View;
 use aedile_state::{Mode, State};
 use aedile_storage::{ARCHIVE_PREFIX, FileKey, StorageError, Store};
 use tokio::sync::Semaphore;
-
-use crate::admission::id::READ_ONLY_KEY;
-use crate::archive::chain::Chain;
-use crate::archive::continuity::find_fork;
-use crate::archive::coverage::is_change;
-use crate::archive::head::{Addition, Head};
-use crate::archive::replay::Unusable;
-use crate::archive::serial::{last_written, note_failure, raise_serial};
-use crate::archive::{ArchiveError, replay};
-use crate::backend::{Backend, BackendError};
-use crate::guard::{Action, Guards, Permit};
-use crate::model::heartbeat::ArchiveHealth;
-use crate::model::lineage::{Lineage, is_pending};
-use crate::model::lock;
 
 /// Routine rows are archived once this many wait: about an hour of an idle cluster.
 const ROUTINE_ROWS: usize = 4096;

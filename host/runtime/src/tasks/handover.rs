@@ -9,10 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_control::StopProgress;
 use aedile_engine::{Control, Fatal};
 use tokio_util::sync::CancellationToken;
-
-use crate::model::stop_progress::StopProgress;
 
 /// How long the spared ticks may take to record their outcomes, once their calls have ended.
 pub(crate) const RECORDING_LIMIT: Duration = Duration::from_secs(10);

@@ -6,23 +6,26 @@ pub(crate) mod backup;
 pub(crate) mod files;
 pub(crate) mod handover;
 pub(crate) mod health;
-pub(crate) mod picomq;
 
 use std::sync::Arc;
+
+use aedile_guard::Guards;
+use aedile_picomq::Gc;
+use aedile_picomq::sweeps::orphans::OrphanSweeper;
+use aedile_picomq::sweeps::parts::LeakedParts;
 
 use self::backup::ArchiveWriter;
 use self::files::FileTotals;
 use self::handover::Handover;
 use self::health::HealthCache;
-use self::picomq::orphans::OrphanSweeper;
-use self::picomq::parts::LeakedParts;
-use crate::guard::{Gc, Guards};
 
 /// The guards of one term or dry run, and the state of its tasks.
 #[derive(Debug)]
-pub(crate) struct TermTasks<B> {
-    pub(crate) guards: Arc<Guards<B>>,
-    pub(crate) gc: Arc<Gc<B>>,
+pub struct TermTasks<B> {
+    /// The checks on every job's calls.
+    pub guards: Arc<Guards<B>>,
+    /// The checks on PicoMQ's objects.
+    pub gc: Arc<Gc<B>>,
     pub(crate) orphans: OrphanSweeper,
     pub(crate) parts: LeakedParts,
     pub(crate) archive: ArchiveWriter,
@@ -33,7 +36,8 @@ pub(crate) struct TermTasks<B> {
 }
 
 impl<B> TermTasks<B> {
-    pub(crate) fn new(gc: Gc<B>) -> Self {
+    /// The tasks of a term that has just begun.
+    pub fn new(gc: Gc<B>) -> Self {
         Self {
             guards: gc.guards.clone(),
             orphans: OrphanSweeper::new(gc.options.orphans),

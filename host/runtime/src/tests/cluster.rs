@@ -4,25 +4,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use aedile_builtins::{CLEANER, EXPIRY, KV_TTL, KV_TTL_NEXT, SCRUB};
 use aedile_clock::{SharedClock, SystemClock};
+use aedile_control::{Builtin, JobSpec, Origin, Outcome, RuntimeError, RuntimeOptions, Status};
 use aedile_engine::Engine;
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl, Reader};
+use aedile_outbound::Services;
 use aedile_state::{Command, ObjectId};
 use aedile_storage::{StorageUri, Store, StoreOptions, object_key};
 use aedile_tests_support::guests::new_engine;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::model::origin::Origin;
 use crate::plan::plan_pass;
 use crate::source::{GrantSource, LoadedJob, load};
-use crate::{
-    Builtin, JobSpec, Outcome, Parts, Plan, PlanParts, Runtime, RuntimeError, RuntimeOptions,
-    Services, Status,
-};
-
-pub(crate) use aedile_builtins::{CLEANER, EXPIRY, KV_TTL, KV_TTL_NEXT, SCRUB};
+use crate::{Parts, Plan, PlanParts, Runtime};
 
 /// Timeout for waits, generous enough for a loaded machine.
 pub(super) const LONG: Duration = Duration::from_secs(60);
@@ -263,8 +260,6 @@ impl Cluster {
         }
     }
 }
-
-pub(crate) use crate::guard::picomq::testing::composite_bytes as composite;
 
 /// A plugin that wants to read the state and to put and delete keys.
 pub(crate) async fn kv_ttl() -> Arc<LoadedJob> {

@@ -1,10 +1,12 @@
 //! A node that has diverged, or whose database went back, does not contend.
 
+use aedile_control::Role;
 use aedile_log::clear_divergence;
+use aedile_outbound::Services;
+use aedile_tests_support::catalog::world::World;
 
 use super::cluster::Cluster;
-use crate::guard::picomq::testing::World;
-use crate::{Role, Runtime, Services};
+use crate::Runtime;
 
 /// A cluster with something to clean, and a node that leads it.
 async fn leading() -> (Cluster, crate::RuntimeHandle) {
@@ -40,7 +42,7 @@ async fn doctor(cluster: &Cluster) {
 async fn a_diverged_node_gives_the_lease_back_and_contends_again_once_cleared() {
     let (cluster, handle) = leading().await;
     doctor(&cluster).await;
-    let diverged = |status: &crate::Status| {
+    let diverged = |status: &aedile_control::Status| {
         status.role == Role::Ineligible
             && [
                 &status.detail,

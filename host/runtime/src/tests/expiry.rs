@@ -1,10 +1,12 @@
 //! Expiry of reservations.
 
+use aedile_control::Role;
+use aedile_outbound::Services;
 use aedile_state::Command;
+use aedile_tests_support::catalog::world::World;
 
 use super::cluster::Cluster;
-use crate::guard::picomq::testing::World;
-use crate::{Role, Runtime, Services};
+use crate::Runtime;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn automq_1171_a_hundred_thousand_lapsed_reservations_are_one_row() {
@@ -38,8 +40,9 @@ async fn automq_3523_a_reservation_lapses_at_its_deadline_not_before() {
     )
     .await
     .expect("it starts");
-    let expired =
-        |status: &crate::Status| status.role == Role::Holder && status.backlog.reservations == 0;
+    let expired = |status: &aedile_control::Status| {
+        status.role == Role::Holder && status.backlog.reservations == 0
+    };
     let mut seen = false;
     cluster
         .until(&handle, "it lapses", |status| {

@@ -1,10 +1,12 @@
 //! Fencing of a node that has lost its lease without noticing.
 
+use aedile_control::{Builtin, JobSpec, Role, RuntimeError};
+use aedile_outbound::Services;
 use aedile_state::{ObjectId, Operation};
+use aedile_tests_support::catalog::world::World;
 
 use super::cluster::{Cluster, SCRUB};
-use crate::guard::picomq::testing::World;
-use crate::{Builtin, JobSpec, Role, Runtime, RuntimeError, Services};
+use crate::Runtime;
 
 /// Takes the lease away within the statement that acquires it. The statement still returns
 /// the acquired row.

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::hold;
+use aedile_picomq::sweeps::orphans::ages;
+use aedile_picomq::sweeps::orphans::inspection::Inspection;
+use aedile_picomq::window_cutoff;
 use aedile_state::{Command, ObjectId, State};
 use proptest::prelude::*;
-
-use crate::control;
-use crate::control::picomq::hold;
-use crate::guard::window_cutoff;
-use crate::tasks::picomq::orphans::ages;
-use crate::tasks::picomq::orphans::inspection::Inspection;
 
 fn number() -> impl Strategy<Value = i64> {
     prop_oneof![
@@ -73,7 +72,7 @@ proptest! {
         let grace = Duration::from_secs(86_400);
         // No mark was ever handed out, so there is none that could be old enough.
         prop_assert!(window_cutoff(&state, now, grace) <= state.next_mark_seq());
-        let mut orphans = [1, 7].map(|id| crate::model::orphan::Orphan::new(ObjectId(id), 1));
+        let mut orphans = [1, 7].map(|id| aedile_control::model::orphan::Orphan::new(ObjectId(id), 1));
         ages::age(&state, &mut orphans, &Inspection::default(), now, grace);
         prop_assert_eq!(ages::age_of(&state, ObjectId(7), now, grace), None);
         prop_assert_eq!(orphans[1].age.counted, Duration::ZERO);

@@ -1,14 +1,15 @@
 //! Named leases, freezes, and nodes that never contend.
 
+use aedile_control as control;
+use aedile_control::{NamedLease, Role, RuntimeOptions, Status, TermStatus};
 use aedile_lease::Freezer;
 use aedile_log::Reader;
+use aedile_outbound::Services;
 use aedile_state::Command;
+use aedile_tests_support::catalog::world::World;
 
 use super::cluster::{Cluster, KV_TTL};
-use crate::guard::picomq::testing::World;
-use crate::{
-    NamedLease, Role, Runtime, RuntimeHandle, RuntimeOptions, Services, Status, TermStatus, control,
-};
+use crate::{Runtime, RuntimeHandle};
 
 const SETTINGS: &str = r#"
 lease = "sweeps"
@@ -64,7 +65,7 @@ async fn history(cluster: &Cluster) -> Vec<TermStatus> {
     let reader = reader.expect("a reader");
     let records = reader.terms(100).await.expect("the terms");
     reader.close().await;
-    crate::terms(&records, &[])
+    aedile_control::terms(&records, &[])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,23 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{Clock as _, ManualClock, SharedClock, watch};
+use aedile_control::hold::Target;
+use aedile_control::model::entropy::Entropy;
+use aedile_control::{GcOptions, OrphanOptions, hold};
+use aedile_guard::backend::Live;
+use aedile_guard::{Guards, Item, StoreTrust};
 use aedile_lease::Authority;
 use aedile_log::Fence;
+use aedile_picomq::sweeps::orphans::OrphanSweeper;
+use aedile_picomq::{CallLimit, Deletion, Gc, Refusal};
 use aedile_state::{ObjectId, Operation};
 use aedile_storage::{Credentials, DeleteOutcome, Store, StoreOptions, object_key};
+use aedile_tests_support::catalog::world::{World, composite_bytes as composite};
 use aedile_tests_support::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::{Cluster, LONG, composite};
-use crate::backend::Live;
-use crate::control::picomq::hold::{self, Target};
-use crate::guard::Guards;
-use crate::guard::picomq::testing::World;
-use crate::guard::{CallLimit, Deletion, Gc, Item, OrphanOptions, Refusal, StoreTrust};
-use crate::model::entropy::Entropy;
-use crate::model::options::GcOptions;
-use crate::source::JobSet;
-use crate::tasks::picomq::orphans::OrphanSweeper;
+use super::cluster::{Cluster, LONG};
+use crate::source::{CurrentJobs, JobSet};
 
 /// Requests in flight. Each deletes one object.
 const IN_FLIGHT: usize = 3;
@@ -77,7 +77,7 @@ impl TestEnvironment {
             catch_up: LONG,
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
+            plugins: Box::new(CurrentJobs(watch::channel(Arc::<JobSet>::default()).1)),
         };
         let gc = Gc::new(
             Guards::new(

@@ -4,23 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{ManualClock, UnixMillis};
-use aedile_log::Reader;
-use aedile_state::{Command, ObjectId, Operation};
-use aedile_storage::DeleteOutcome;
-
-use super::cluster::Cluster;
-use crate::backend::{Backend as _, BackendError, Dry};
-use crate::guard::Guards;
-use crate::guard::picomq::testing::{NOW, World};
-use crate::guard::{
-    CallLimit, ConfirmStore, Deletion, Gc, Refusal, StoreTrust, confirm_store,
+use aedile_control::model::entropy::Entropy;
+use aedile_control::{GcOptions, OrphanOptions, Outcome, RuntimeError, RuntimeOptions};
+use aedile_guard::backend::{Backend as _, BackendError, Dry};
+use aedile_guard::{
+    ConfirmStore, Guards, StoreTrust, StoreVerdict, confirm_store, verify_store,
     verify_store_with_reader,
 };
-use crate::model::entropy::Entropy;
-use crate::model::options::GcOptions;
+use aedile_log::Reader;
+use aedile_picomq::sweeps::orphans::OrphanSweeper;
+use aedile_picomq::{CallLimit, Deletion, Gc, Refusal};
+use aedile_state::{Command, ObjectId, Operation};
+use aedile_storage::DeleteOutcome;
+use aedile_tests_support::catalog::world::{NOW, World};
+
+use super::cluster::Cluster;
 use crate::tasks::TermTasks;
-use crate::tasks::picomq::orphans::OrphanSweeper;
-use crate::{OrphanOptions, Outcome, RuntimeError, RuntimeOptions, StoreVerdict, verify_store};
 
 /// A cluster whose store holds its live and marked objects.
 struct TestEnvironment {

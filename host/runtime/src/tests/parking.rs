@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use aedile_control::parked::{Asked, PREFIX, Parked, Request};
+use aedile_control::{Retries, RuntimeOptions};
+use aedile_outbound::Services;
 use aedile_state::{Command, ObjectId, Operation};
+use aedile_tests_support::catalog::world::World;
 
 use super::cluster::Cluster;
-use crate::control::picomq::parked::{Asked, PREFIX, Parked, Request};
-use crate::guard::picomq::testing::World;
-use crate::{Retries, Runtime, RuntimeHandle, RuntimeOptions, Services};
+use crate::{Runtime, RuntimeHandle};
 
 /// A backoff schedule that is short enough for a test.
 fn quick(cluster: &Cluster, node: &str) -> RuntimeOptions {
@@ -86,7 +88,7 @@ async fn thanos_7497_undeletable_objects_stay_parked_across_leaders() {
     let second = start(&cluster, "b").await;
     cluster
         .until(&second, "it shows what is parked", |status| {
-            status.role == crate::Role::Holder
+            status.role == aedile_control::Role::Holder
                 && status.backlog.parked == 40
                 && status
                     .plugins

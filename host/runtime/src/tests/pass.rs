@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use aedile_control::Outcome;
 use aedile_state::{Command, ObjectId, Operation};
+use aedile_tests_support::catalog::world::{EPOCH, NODE, World, composite_bytes as composite};
 use tempfile::TempDir;
 
 use super::cluster::Cluster;
-use crate::Outcome;
-use crate::guard::picomq::testing::{EPOCH, NODE, World, composite_bytes as composite};
 
 const PAST: i64 = 1_600_000_000_000;
 
@@ -184,7 +184,7 @@ async fn a_pass_does_what_its_plan_says_and_the_second_appends_nothing() {
         (&vec![], &vec![], &None)
     );
     assert_eq!((&parked, &conflicts), (&plan.parked, &plan.conflicts));
-    let ids = |list: &[crate::model::report::LeftObject]| -> BTreeSet<u64> {
+    let ids = |list: &[aedile_control::model::report::LeftObject]| -> BTreeSet<u64> {
         list.iter().map(|left| left.id).collect()
     };
     assert_eq!(ids(&parked), BTreeSet::from([all.unreadable.0.0]));

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::{JobState, Status};
+use aedile_outbound::Services;
 use aedile_state::Command;
+use aedile_tests_support::catalog::world::World;
 
 use super::cluster::{CLEANER, Cluster, KV_TTL, KV_TTL_NEXT, LONG};
-use crate::guard::picomq::testing::World;
-use crate::{JobState, Runtime, RuntimeHandle, Services, Status};
+use crate::{Runtime, RuntimeHandle};
 
 const SETTINGS: &str = r#"
 grants = ["state", "metrics", "commands.put-kv", "commands.delete-kv"]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use aedile_control::{Builtin, JobSpec, ReclaimedTotals};
 use aedile_state::{Command, Operation};
+use aedile_tests_support::catalog::world::{NOW, World, composite_bytes};
 
 use super::cluster::Cluster;
-use crate::guard::picomq::testing::{NOW, World, composite_bytes};
-use crate::{Builtin, JobSpec, ReclaimedTotals};
 
 /// The stored bytes, objects and unknown sizes.
 async fn totals(cluster: &Cluster) -> [u64; 3] {

@@ -1,8 +1,10 @@
 //! Writing revisions to a log.
 
+use aedile_control as control;
+use aedile_control::{Action, ModuleRef, Record};
+use aedile_tests_support::catalog::world::World;
+
 use super::cluster::Cluster;
-use crate::control::{self, Action, ModuleRef, Record};
-use crate::guard::picomq::testing::World;
 
 #[tokio::test]
 async fn a_revision_that_could_not_be_read_back_is_not_written() {

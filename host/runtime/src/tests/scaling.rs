@@ -3,24 +3,22 @@
 use std::sync::Arc;
 
 use aedile_clock::watch;
+use aedile_control::model::entropy::Entropy;
+use aedile_control::{GcOptions, JobSpec, Origin};
 use aedile_engine::{Control, Engine, EngineOptions};
+use aedile_guard::backend::Live;
+use aedile_guard::{Guards, StoreTrust};
 use aedile_lease::Authority;
 use aedile_log::Fence;
+use aedile_picomq::Gc;
 use aedile_state::{Command, Value};
+use aedile_tests_support::catalog::world::{EPOCH, NODE, World};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, LONG};
-use crate::JobSpec;
-use crate::backend::Live;
-use crate::guard::Guards;
-use crate::guard::picomq::testing::{EPOCH, NODE, World};
-use crate::guard::{Gc, StoreTrust};
-use crate::model::entropy::Entropy;
-use crate::model::options::GcOptions;
-use crate::model::origin::Origin;
 use crate::scheduler::{LeaderIdentity, tick};
-use crate::source::{GrantSource, JobSet, load};
+use crate::source::{CurrentJobs, GrantSource, JobSet, load};
 use crate::tasks::TermTasks;
 
 /// The instructions of one tick of `retention` with a rule for each stream.
@@ -58,7 +56,7 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
         catch_up: LONG,
         clock_guard: Arc::default(),
         fence: Fence::shared("nobody", 0),
-        plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
+        plugins: Box::new(CurrentJobs(watch::channel(Arc::<JobSet>::default()).1)),
     };
     let entropy = Arc::new(Entropy::new(Some(1)));
     let gc = Gc::new(

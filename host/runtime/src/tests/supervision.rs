@@ -4,21 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::watch;
+use aedile_control::model::entropy::Entropy;
+use aedile_control::{GcOptions, JobState, Role};
+use aedile_guard::backend::Live;
+use aedile_guard::{Guards, StoreTrust};
 use aedile_lease::Authority;
 use aedile_log::{Fence, Reader};
+use aedile_outbound::Services;
+use aedile_picomq::{CallLimit, Gc};
 use aedile_state::{Command, Operation};
 use aedile_storage::{Credentials, Store, StoreOptions};
+use aedile_tests_support::catalog::world::World;
 use tokio_util::sync::CancellationToken;
 
 use super::cluster::{Cluster, KV_TTL, LONG};
-use crate::backend::Live;
-use crate::guard::Guards;
-use crate::guard::picomq::testing::World;
-use crate::guard::{CallLimit, Gc, StoreTrust};
-use crate::model::entropy::Entropy;
-use crate::model::options::GcOptions;
-use crate::source::JobSet;
-use crate::{JobState, Parts, Role, Runtime, Services};
+use crate::source::{CurrentJobs, JobSet};
+use crate::{Parts, Runtime};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_drains_at_once_and_the_successor_goes_on() {
@@ -114,7 +115,7 @@ async fn overlapping_leaders_clean_each_mark_once() {
             catch_up: Duration::from_secs(10),
             clock_guard: Arc::default(),
             fence: Fence::shared("nobody", 0),
-            plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
+            plugins: Box::new(CurrentJobs(watch::channel(Arc::<JobSet>::default()).1)),
         };
         Gc::new(
             Guards::new(
@@ -141,7 +142,7 @@ async fn overlapping_leaders_clean_each_mark_once() {
         let ((n, first), (m, second)) = tokio::join!(drain("one", 0), drain("two", 1));
         assert_eq!((n, m), (chunk.len(), chunk.len()));
         for (a, b) in first.iter().zip(&second) {
-            use crate::guard::Item::{Applied, Redundant};
+            use aedile_guard::Item::{Applied, Redundant};
             // The second leader finds the work already done.
             let once = matches!((a, b), (Applied, Redundant) | (Redundant, Applied));
             assert!(once, "{a:?} and {b:?}");
@@ -180,14 +181,14 @@ async fn past_its_authority_a_holder_sends_nothing() {
                 catch_up: Duration::from_secs(10),
                 clock_guard: Arc::default(),
                 fence: Fence::shared("nobody", 0),
-                plugins: Box::new(watch::channel(Arc::<JobSet>::default()).1),
+                plugins: Box::new(CurrentJobs(watch::channel(Arc::<JobSet>::default()).1)),
             },
             StoreTrust::new(false),
             Arc::new(Entropy::new(Some(1))),
         ),
         GcOptions::default(),
     );
-    use crate::backend::BackendError::LeaseLost;
+    use aedile_guard::backend::BackendError::LeaseLost;
     assert_eq!(
         gc.delete("x", &delete, &CallLimit::default()).await,
         Err(LeaseLost)
@@ -395,7 +396,7 @@ async fn a_leader_with_a_stalled_task_gives_up_the_lease() {
         );
         node.await.expect("it starts")
     };
-    let leads = |status: &crate::Status| status.role == Role::Holder;
+    let leads = |status: &aedile_control::Status| status.role == Role::Holder;
     let first = start("a").await;
     cluster.until(&first, "it leads", leads).await;
     let second = start("b").await;
@@ -404,7 +405,7 @@ async fn a_leader_with_a_stalled_task_gives_up_the_lease() {
     stuck.set_limit(Duration::ZERO);
     assert!(first.observer().stall().is_some() && second.observer().stall().is_none());
     cluster.until(&second, "it takes over", leads).await;
-    let has_reason = |status: &crate::Status| status.detail.contains("a stuck task");
+    let has_reason = |status: &aedile_control::Status| status.detail.contains("a stuck task");
     cluster.until(&first, "it is ineligible", has_reason).await;
     drop(stuck);
     tokio::join!(first.stop(), second.stop());

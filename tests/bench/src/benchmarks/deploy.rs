@@ -4,11 +4,13 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::{Action, ModuleRef, Record, RuntimeOptions, StoredModule, WriteOutcome};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_lease::{Keeper, LeaseOptions};
 use aedile_log::{Log, LogOptions, MetaUrl};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, StoredModule, WriteOutcome};
-use aedile_runtime::{Parts, Runtime, RuntimeHandle, RuntimeOptions, Services};
+use aedile_outbound::Services;
+use aedile_runtime::{Parts, Runtime, RuntimeHandle};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;

@@ -6,8 +6,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aedile_control::Role;
 use aedile_engine::{CompileOptions, Engine, EngineOptions, Grants};
-use aedile_runtime::Role;
 use aedile_state::Dialect;
 use aedile_tests_examples::{Dev, Toolchain, root};
 use aedile_tests_support::binary::{self, Node};

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use aedile_admin::{AdminOptions, Listener};
+use aedile_control::{JobReport, RuntimeOptions};
 use aedile_log::MetaUrl;
-use aedile_runtime::{JobReport, RuntimeOptions};
 use aedile_tests_support::databases::{Database, Kind};
 use anyhow::Context as _;
 use tempfile::TempDir;

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use aedile_control::hold::Target;
+use aedile_control::{Outcome, hold};
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::MetaUrl;
 use aedile_ops::Node;
-use aedile_runtime::hold::{self, Target};
-use aedile_runtime::{Outcome, Parts, Runtime, Services};
+use aedile_outbound::Services;
+use aedile_runtime::{Parts, Runtime};
 use aedile_state::Command;
 use serde_json::json;
 use tempfile::TempDir;

@@ -1,7 +1,7 @@
 //! Fuzzes the files of the backup archive. The target adds the checksum, so that inputs reach the
 //! decoder behind it.
 
-use aedile_runtime::archive::{Header, decode, encode_snapshot};
+use aedile_backup::archive::{Header, decode, encode_snapshot};
 use aedile_state::{Dialect, State};
 use sha2::{Digest as _, Sha256};
 

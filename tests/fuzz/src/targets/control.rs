@@ -1,8 +1,9 @@
 //! Fuzzes the values of the replicated keys under `aedile/`. Each must either parse or be
 //! reported as damaged, and a revision must survive a round trip.
 
-use aedile_runtime::control::{self, Record, revision_key};
-use aedile_runtime::parked::Parked;
+use aedile_control as control;
+use aedile_control::parked::Parked;
+use aedile_control::{Record, revision_key};
 use aedile_state::{Command, State};
 
 const PLUGIN: &str = "cleaner";

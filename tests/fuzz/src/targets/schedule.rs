@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::check_cron;
+use aedile_control::check_cron;
 use aedile_runtime::source::parse_settings;
 
 /// The longest interval that `--every` accepts.

@@ -1,6 +1,6 @@
 //! Plugins cannot reach the cluster's metadata.
 
-use aedile_database::Trust;
+use aedile_app_db::Trust;
 use aedile_tests_support::for_each_server;
 
 use super::*;
@@ -75,7 +75,7 @@ async fn the_metadata_file_is_refused_under_any_name() {
         ["a", "b", "c", "db-shm"].map(|name| own.with_extension(name));
     std::os::unix::fs::symlink(&own, &symbolic).unwrap();
     std::fs::hard_link(&own, &hard).unwrap();
-    aedile_database::copy_sqlite(&own, &copy).await.unwrap();
+    aedile_app_db::copy_sqlite(&own, &copy).await.unwrap();
     for path in [own, symbolic, hard, index] {
         fails(
             connect(&app, &format!("sqlite:{}", path.display()), Trust::Trusted).await,

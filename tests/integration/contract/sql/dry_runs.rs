@@ -1,6 +1,6 @@
 //! A dry run reads, finds mistakes, and executes no write.
 
-use aedile_database::{Origin, Remark};
+use aedile_app_db::{Origin, Remark};
 use aedile_tests_support::{for_each_database, for_each_server};
 
 use super::*;

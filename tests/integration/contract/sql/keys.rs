@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aedile_database::KEY_TABLE;
+use aedile_app_db::KEY_TABLE;
 use aedile_tests_support::cut::at_every_await;
 use aedile_tests_support::proxy::Proxy;
 use aedile_tests_support::{for_each_database, for_each_server};

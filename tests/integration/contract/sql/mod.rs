@@ -23,11 +23,11 @@ mod warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_database::{
+use aedile_app_db::{
     Answer, Budget, Call, Database, Error, ErrorKind, Key, KeyScope, Metadata, Options, Reply,
     Rows, Session, Statement, Value,
 };
-use aedile_sql::DatabaseUrl;
+use aedile_connect::DatabaseUrl;
 use aedile_tests_support::databases::{self, Kind, Raw};
 use aedile_tests_support::wait::{clock, until};
 

@@ -1,7 +1,7 @@
 //! What others can learn from a job's errors, and do to its keys.
 
-use aedile_database::without_quotations;
-use aedile_sql::{Grantee, TableAccess};
+use aedile_app_db::without_quotations;
+use aedile_connect::{Grantee, TableAccess};
 
 use super::*;
 

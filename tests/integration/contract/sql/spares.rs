@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_app_db::{Call, Database, ErrorKind, Keeper, Metadata, Session, Value};
 use aedile_clock::{ManualClock, UnixMillis};
-use aedile_database::{Call, Database, ErrorKind, Keeper, Metadata, Session, Value};
 use aedile_tests_support::databases::{Cluster, Kind, Pooler};
 
 use super::{ADD, App, Tick, entry, entry_beside, fails};

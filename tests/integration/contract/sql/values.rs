@@ -1,6 +1,6 @@
 //! Values are parameters, and stay exact.
 
-use aedile_database::Value::*;
+use aedile_app_db::Value::*;
 use aedile_tests_support::{for_each_database, for_each_server};
 
 use super::*;

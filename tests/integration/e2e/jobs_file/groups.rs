@@ -1,6 +1,6 @@
 //! Groups and pruning with built-in jobs. The simulator has the races and the interruptions.
 
-use aedile_runtime::control::revision_key;
+use aedile_control::revision_key;
 use aedile_state::Command;
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::environment::BOUND;

@@ -4,7 +4,7 @@
 //! point. The test admits a fixed number of runs, so it knows the balance in advance. A run that
 //! changed its id would be left incomplete.
 
-use aedile_runtime::{JobReport, WantedState};
+use aedile_control::{JobReport, WantedState};
 use aedile_tests_support::binary::Node;
 use aedile_tests_support::databases::{Database, Kind};
 use aedile_tests_support::environment::{BOUND, SHORT_TTL, leader};

@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use aedile_control as control;
 use aedile_engine::credentials::mask_report;
-use aedile_runtime::control;
 use aedile_tests_support::binary::{Node, json_with};
 use aedile_tests_support::databases::Raw;
 use aedile_tests_support::inspect;

@@ -119,7 +119,7 @@ async fn a_database_of_format_2_keeps_its_records_files_and_plugins() {
     let reader = Reader::open(&old.url.parse().unwrap(), &wait::clock()).await;
     let reader = reader.unwrap();
     let state = reader.view().await.unwrap().state;
-    assert!(aedile_runtime::usage::latest(&state).unwrap().complete);
+    assert!(aedile_picomq::usage::latest(&state).unwrap().complete);
 
     let aedile = |code, line: &str| {
         let args: Vec<_> = line.split(' ').chain(["--json"]).collect();

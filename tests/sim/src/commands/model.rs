@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_runtime::{JobReport, JobState, WantedState};
+use aedile_control::{JobReport, JobState, WantedState};
 use aedile_tests_oracle::{self as oracle, Action, decode_entries};
 use serde_json::Value;
 use tempfile::TempDir;

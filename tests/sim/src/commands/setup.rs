@@ -1,6 +1,6 @@
 //! How the nodes and the operator are configured.
 
-use aedile_runtime::{Builtin, JobSpec};
+use aedile_control::{Builtin, JobSpec};
 use serde_json::{Value, json};
 
 use super::{Plugin, modules};

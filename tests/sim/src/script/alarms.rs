@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_control::{JobState, Uncommitted};
 use aedile_log::LogHealth;
-use aedile_runtime::control::Uncommitted;
-use aedile_runtime::{JobState, archive_health, are_parts_blocked};
+use aedile_runtime::{archive_health, are_parts_blocked};
 
 use super::Sim;
 

@@ -18,27 +18,28 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, UnixMillis};
+use aedile_control as control;
+use aedile_control::{
+    Action, JobReport, ModuleRef, Record, Revision, Role, Status, StoredModule, WantedState,
+};
 use aedile_engine::Engine;
 use aedile_log::{Log, RunRecord};
-use aedile_runtime::control::{self, Action, ModuleRef, Record, Revision, StoredModule};
-use aedile_runtime::{JobReport, Role, Status, WantedState};
 use aedile_state::{Command, ObjectId, State};
 use aedile_storage::MODULE_PREFIX;
 use aedile_tests_support::guests::modules::Module;
-
-use crate::cluster::{Cluster, Order};
-use crate::machine::Up;
-use crate::plan::{Fault, Plan};
-use crate::run::Outcome;
-use crate::world::{Port, Shared, nanos};
-use crate::{logs, node, operator};
-
-pub use crate::database::Dump;
-pub use crate::sites::{Files, Site};
 pub use disaster::jobs::first_run_ids;
 pub use processes::Process;
 pub use programs::Machine;
 pub use servers::LogSize;
+
+use crate::cluster::{Cluster, Order};
+pub use crate::database::Dump;
+use crate::machine::Up;
+use crate::plan::{Fault, Plan};
+use crate::run::Outcome;
+pub use crate::sites::{Files, Site};
+use crate::world::{Port, Shared, nanos};
+use crate::{logs, node, operator};
 
 /// The operator's identity in revisions and requests.
 pub const OPERATOR: &str = "operator@test";

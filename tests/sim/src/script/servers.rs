@@ -139,7 +139,7 @@ impl Sim {
     pub fn expect_lease(&mut self, plugin: &str, lease: &str) {
         let leases = &mut self.0.shared.lock().plugin_leases;
         match lease {
-            aedile_runtime::control::SHARED_LEASE => leases.remove(plugin),
+            aedile_control::SHARED_LEASE => leases.remove(plugin),
             named => leases.insert(plugin.to_owned(), named.to_owned()),
         };
     }

@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_control::hold;
+use aedile_control::hold::Target;
 use aedile_ops::recovery::Undelete;
-use aedile_runtime::hold::{self, Target};
 use aedile_state::{Dialect, ObjectId, StreamId};
 use aedile_tests_support::records::payload;
 

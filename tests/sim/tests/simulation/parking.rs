@@ -1,6 +1,6 @@
 //! Objects that cannot be deleted.
 
-use aedile_runtime::parked::{Asked, PREFIX, Parked, Request};
+use aedile_control::parked::{Asked, PREFIX, Parked, Request};
 use aedile_state::ObjectId;
 use aedile_storage::object_key;
 use aedile_tests_sim::plan::Fault;

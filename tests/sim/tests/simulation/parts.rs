@@ -1,7 +1,8 @@
 //! The parts of composites that a trim or a delete destroys.
 
+use aedile_control::hold;
+use aedile_control::hold::Target;
 use aedile_ops::recovery::Undelete;
-use aedile_runtime::hold::{self, Target};
 use aedile_state::{Dialect, ObjectId, StreamId};
 use aedile_storage::object_key;
 use aedile_tests_sim::plan::{Plan, TRASH};

@@ -1,6 +1,7 @@
 //! Holds and the undelete window.
 
-use aedile_runtime::hold::{self, Target};
+use aedile_control::hold;
+use aedile_control::hold::Target;
 use aedile_state::{Dialect, StreamId};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::script::{OPERATOR, Sim};

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use aedile_ops::recovery::{Base, Undelete, UndeleteOutcome};
-
 use aedile_state::{Command, Dialect, NodeId, ObjectId, Registry, StreamId, StreamState};
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::script::Sim;
@@ -215,7 +214,7 @@ fn undelete_can_be_killed_at_any_point() {
             assert_undeleted(&sim, "/logs/1", 2..6);
             let state = sim.state();
             assert_eq!(state.counts().live_objects(), 2, "{limit:?}");
-            assert_eq!(aedile_runtime::hold::holds(&state), [], "{limit:?}");
+            assert_eq!(aedile_control::hold::holds(&state), [], "{limit:?}");
         }
         assert!(interrupted > 2, "{interrupted}");
     }

@@ -1,7 +1,6 @@
 //! Deploying, swapping, refusing and rolling back revisions.
 
-use aedile_runtime::control::{Action, ModuleRef, revision_key};
-use aedile_runtime::{JobReport, JobState, WantedState};
+use aedile_control::{Action, JobReport, JobState, ModuleRef, WantedState, revision_key};
 use aedile_tests_sim::script::Sim;
 use aedile_tests_support::guests::modules::{Module, noter};
 

@@ -1,6 +1,7 @@
 //! When plugins tick.
 
-use aedile_runtime::control::{self, Action, run_now, run_requests};
+use aedile_control as control;
+use aedile_control::{Action, run_now, run_requests};
 use aedile_state::Command;
 use aedile_tests_sim::script::{OPERATOR, Sim};
 use aedile_tests_support::guests::modules::Module;

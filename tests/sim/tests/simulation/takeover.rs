@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::Role;
+use aedile_control::Role;
 use aedile_tests_sim::plan::{Fault, Plan};
 use aedile_tests_sim::script::Sim;
 use aedile_tests_sim::world::Server;

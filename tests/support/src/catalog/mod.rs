@@ -2,12 +2,14 @@
 
 pub mod faults;
 pub mod inconsistent;
+pub mod world;
 
-use crate::databases::Raw;
 use aedile_state::{
     Command, CommitRequest, CommitStreamObject, CompactRequest, NOOP, NodeId, ObjectId, StreamId,
 };
 use aedile_storage::object_key;
+
+use crate::databases::Raw;
 
 pub(crate) const NODE: NodeId = NodeId(1);
 pub(crate) const NODE_EPOCH: i64 = 1;

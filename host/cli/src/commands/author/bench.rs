@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use aedile_runtime::shown_result;
-use aedile_runtime::trial::{MeasureError, Measured, measure_scenario};
+use aedile_control::shown_result;
+use aedile_testkit::{MeasureError, Measured, measure_scenario};
 
 use super::environment;
 use crate::config::Config;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use aedile_engine::Grant;
 use aedile_ops::schema;
-use aedile_runtime::Services;
-use aedile_runtime::trial::{Scenario, TestReport, test_scenario};
+use aedile_outbound::Services;
+use aedile_testkit::{Scenario, TestReport, test_scenario};
 use serde::Serialize;
 use serde_json::json;
 

@@ -5,12 +5,12 @@ use std::str::FromStr as _;
 use std::sync::Arc;
 
 use aedile_clock::{SharedClock, UnixMillis};
+use aedile_control::{JobSpec, RunLimits, RuntimeOptions};
 use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_ops::with_reader;
-use aedile_runtime::trial::{Subject, TestEnvironment};
-use aedile_runtime::{JobSpec, RunLimits, RuntimeOptions};
 use aedile_storage::{Store, StoreOptions};
+use aedile_testkit::{Subject, TestEnvironment};
 use anyhow::Context as _;
 use tempfile::TempDir;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use aedile_clock::SharedClock;
-use aedile_runtime::trial::ScratchDatabases;
-use aedile_runtime::{DatabaseAccess, listed_name};
-use aedile_sql::DatabaseUrl;
+use aedile_connect::DatabaseUrl;
+use aedile_outbound::{DatabaseAccess, listed_name};
+use aedile_testkit::ScratchDatabases;
 use tempfile::TempDir;
 
 use crate::args::Scratch;

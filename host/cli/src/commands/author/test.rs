@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use aedile_control::{instance_name, shown_result};
 use aedile_engine::Engine;
-use aedile_runtime::control::instance_name;
-use aedile_runtime::trial::{
+use aedile_outbound::TestSecrets;
+use aedile_testkit::{
     PrintedLine, Scenario, SqlReport, TestEnvironment, TestRecords, TestReport, TestResponses,
     test_scenario,
 };
-use aedile_runtime::{TestSecrets, shown_result};
 use serde_json::Value;
 
 use super::{environment, expect, scratch};

@@ -10,22 +10,19 @@ mod log;
 mod storage;
 
 use aedile_clock::SharedClock;
+use aedile_control::RuntimeError;
 use aedile_log::bench::ScratchDatabase;
-use aedile_runtime::RuntimeError;
+pub(crate) use lease::run as lease;
+pub(crate) use log::run as log;
 use serde::Serialize;
+pub(crate) use storage::run as storage;
 use tokio_util::sync::CancellationToken;
 
-use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
 use crate::output::{self, format};
-use crate::settings;
-use crate::signals;
-
-pub(crate) use lease::run as lease;
-pub(crate) use log::run as log;
-pub(crate) use storage::run as storage;
+use crate::{commands, settings, signals};
 
 /// Default number of runs per measurement.
 const RUNS: usize = 5;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use aedile_control::RunDetail;
+use aedile_control::model::activity::LogExcerpt;
+use aedile_control::model::runs::is_interim;
 use aedile_log::RunRecord;
 use aedile_ops::follow::{Event, Follower};
 use aedile_ops::runs::{POLL_INTERVAL, RunFeed};
 use aedile_ops::{check_name, format};
-use aedile_runtime::RunDetail;
-use aedile_runtime::activity::LogExcerpt;
-use aedile_runtime::runs::is_interim;
 use serde_json::{Value, json};
 
 use super::{cluster, refused};

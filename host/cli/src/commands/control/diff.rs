@@ -1,7 +1,8 @@
 //! `aedile plugin diff`: compares two revisions.
 
+use aedile_control as control;
+use aedile_control::{Revision, unreadable};
 use aedile_ops::{Difference, check_name, differences, format};
-use aedile_runtime::control::{self, Revision, unreadable};
 use aedile_state::State;
 use serde_json::json;
 

@@ -16,6 +16,8 @@ mod show;
 mod write;
 
 pub(crate) use activity::logs;
+use aedile_control as control;
+use aedile_ops::{Author, Change, Cluster, Edit, Report};
 pub(crate) use apply::apply;
 pub(crate) use approve::approve;
 pub(crate) use diff::diff;
@@ -24,9 +26,6 @@ pub(crate) use keys::keys;
 pub(crate) use prune::prune;
 pub(crate) use show::{deployed, history, show};
 pub(crate) use write::{change, export};
-
-use aedile_ops::{Author, Change, Cluster, Edit, Report};
-use aedile_runtime::control;
 
 use crate::config::Config;
 use crate::settings::Setting;

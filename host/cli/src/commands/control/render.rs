@@ -3,17 +3,20 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_control::{
+    Action, DEFAULT_GRANTS, Record, cron_local_time, cron_zone, grant_command, missing_grants,
+};
 use aedile_engine::Grant;
 use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{Conflict, Listing, Outcome, Report, Subject, format};
-use aedile_runtime::control::{Action, DEFAULT_GRANTS, Record, grant_command, missing_grants};
-use aedile_runtime::{Plan, cron_local_time, cron_zone};
+use aedile_runtime::Plan;
 use chrono::Datelike as _;
 use serde_json::{Value, json};
 
 use super::{changes, diff};
-use crate::commands::{self, proposed::Proposed};
+use crate::commands::proposed::Proposed;
+use crate::commands::{self};
 use crate::output::line;
 use crate::output::style::Style;
 
@@ -84,7 +87,7 @@ pub(super) fn report(report: &Report, cron: Option<&str>, now: UnixMillis) {
     }
     let from_file = (report.settings_file.as_ref()).and(record.spec.schedule.cron.as_deref());
     if let Some(cron) = cron.or(from_file) {
-        let runs = aedile_runtime::next_cron_runs(cron, now, 3);
+        let runs = aedile_control::next_cron_runs(cron, now, 3);
         let times = list(runs.iter().map(|run| run_time(cron, *run)));
         line(&format!("  next runs {times}"));
     }

@@ -3,13 +3,13 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use aedile_control::{Items, join_clauses};
 use aedile_engine::credentials::masked_text;
 use aedile_ops::runs::{
     self, Declared, Requested, RequestedRun, RunState, RunTarget, WaitKind, WaitReason,
     follow_request,
 };
 use aedile_ops::{Cluster, check_name, format};
-use aedile_runtime::{Items, join_clauses};
 use serde_json::{Value, json};
 
 use super::{activity, cluster, flags};

@@ -1,14 +1,14 @@
 //! `aedile plugin show` and `history`, and the deployed part of `list`.
 
+use aedile_control as control;
+use aedile_control::{
+    Damaged, Heartbeat, JobReport, Membership, ModuleRef, Record, Revision, Wanted, WantedState,
+    awaited_promotion, latest_number, state_version, why_unproven,
+};
 use aedile_log::NodeRecord;
 use aedile_ops::overview::{Candidate, JobVersions, Overview};
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{Cluster, Listing, Subject, check_name, format, rollout};
-use aedile_runtime::control::{
-    self, Damaged, Membership, ModuleRef, Record, Revision, awaited_promotion, latest_number,
-    state_version, why_unproven,
-};
-use aedile_runtime::{Heartbeat, JobReport, Wanted, WantedState};
 use aedile_state::State;
 use serde_json::{Value, json};
 
@@ -281,7 +281,7 @@ fn schedule(record: &Record) -> String {
     let schedule = &record.spec.schedule;
     let mut text = match (schedule.interval_ms, &schedule.cron, schedule.on_demand) {
         (Some(interval), ..) => format!("every {}", time(interval)),
-        (_, Some(cron), _) => format!("at {}", aedile_runtime::describe_cron(cron)),
+        (_, Some(cron), _) => format!("at {}", aedile_control::describe_cron(cron)),
         (_, _, true) => "on demand".to_owned(),
         _ => "manifest default".to_owned(),
     };

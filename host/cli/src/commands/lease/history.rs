@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_runtime::TermStatus;
+use aedile_control::TermStatus;
 
 use super::{find, with_terms};
 use crate::commands::LISTED;

@@ -4,15 +4,14 @@ mod freeze;
 mod history;
 mod step_down;
 
+use aedile_control::{LeaseStatus, TermStatus};
+use aedile_log::Reader;
+use aedile_ops::Error;
+use aedile_ops::controls::find_lease;
 pub(crate) use aedile_ops::format::lease as line;
 pub(crate) use freeze::{freeze, unfreeze};
 pub(crate) use history::history;
 pub(crate) use step_down::step_down;
-
-use aedile_log::Reader;
-use aedile_ops::Error;
-use aedile_ops::controls::find_lease;
-use aedile_runtime::{LeaseStatus, TermStatus};
 
 use crate::commands::control::refused;
 use crate::commands::{self, SHARED_LEASE};
@@ -38,7 +37,7 @@ async fn with_terms(config: &Config) -> anyhow::Result<(i64, Vec<LeaseStatus>, V
     commands::with_reader(config, async |reader| {
         let (now, rows) = read_rows(reader).await?;
         let records = reader.terms(MAX_TERMS).await?;
-        let terms = aedile_runtime::terms(&records, &rows);
+        let terms = aedile_control::terms(&records, &rows);
         Ok((now, rows, terms))
     })
     .await

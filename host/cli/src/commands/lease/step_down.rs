@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_control::{COOL_DOWN, LONGEST_COOL_DOWN};
 use aedile_ops::controls::{StepDown, SteppedDown};
-use aedile_runtime::control::{COOL_DOWN, LONGEST_COOL_DOWN};
 use serde::Serialize;
 
 use super::with_hint;

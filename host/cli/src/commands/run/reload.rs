@@ -7,7 +7,7 @@ use std::time::Duration;
 use aedile_clock::Workers;
 use aedile_log::MetaUrl;
 use aedile_ops::Node;
-use aedile_runtime::{
+use aedile_outbound::{
     DatabaseAccess, DatabaseEntry, HttpAccess, HttpProxy, SecretAccess, SecretEntry, check_secrets,
     database_urls,
 };

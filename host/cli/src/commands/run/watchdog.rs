@@ -6,7 +6,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use aedile_runtime::{Observer, StopProgress};
+use aedile_control::StopProgress;
+use aedile_runtime::Observer;
 use tokio_util::sync::CancellationToken;
 
 use crate::exit::Exit;

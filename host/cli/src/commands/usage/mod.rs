@@ -2,8 +2,9 @@
 
 mod render;
 
+use aedile_control::RuntimeOptions;
 use aedile_ops::usage::{Price, Progress, Scan};
-use aedile_runtime::{RuntimeOptions, Services};
+use aedile_outbound::Services;
 
 use crate::commands::in_force::InForce;
 use crate::commands::{self, control};

@@ -7,14 +7,15 @@ mod wait;
 
 use std::time::Duration;
 
-use aedile_log::{Log, NodeRecord};
-use aedile_runtime::control::{
-    self, Action, KnownFacts, NO_STAND_IN, Record, Revision, Versions, awaited_promotion,
-    awaits_approval, may_roll_back, withheld_rollback,
+use aedile_control as control;
+use aedile_control::model::status::is_gone;
+use aedile_control::{
+    Action, Attempt, Heartbeat, JobReport, JobState, KnownFacts, NO_STAND_IN, Record, Revision,
+    Role, RunOutcome, Versions, WantedState, awaited_promotion, awaits_approval, may_roll_back,
+    withheld_rollback,
 };
+use aedile_log::{Log, NodeRecord};
 use aedile_runtime::plan::NotExercised;
-use aedile_runtime::status::is_gone;
-use aedile_runtime::{Attempt, Heartbeat, JobReport, JobState, Role, RunOutcome, WantedState};
 use aedile_state::State;
 use serde::Serialize;
 use serde_json::Value;

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::{Action, JobState, OpenTerm, TermWatch};
 use aedile_lease::is_native;
 use aedile_log::Log;
-use aedile_runtime::JobState;
-use aedile_runtime::control::{self, Action, OpenTerm, TermWatch};
 use aedile_state::State;
 
 use super::{NodeProgress, Progress, Rollout, Verdict};

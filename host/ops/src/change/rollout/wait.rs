@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use aedile_control as control;
+use aedile_control::{KnownFacts, not_exercised_by_canary};
 use aedile_log::{HealthRows, HealthTable, Log};
-use aedile_runtime::control;
-use aedile_runtime::control::{KnownFacts, not_exercised_by_canary};
 use aedile_state::State;
 
 use super::{Course, Poll, Progress, Rollout, Verdict, assess, follow, live};

@@ -7,10 +7,11 @@ mod text;
 
 use std::collections::BTreeSet;
 
-use aedile_engine::{Engine, Grant};
-use aedile_runtime::control::{
-    self, DEFAULT_GRANTS, ModuleRef, Record, StoredModule, Versions, module_of, requested_grants,
+use aedile_control as control;
+use aedile_control::{
+    DEFAULT_GRANTS, ModuleRef, Record, StoredModule, Versions, module_of, requested_grants,
 };
+use aedile_engine::{Engine, Grant};
 use aedile_state::State;
 use serde::Serialize;
 

@@ -2,8 +2,7 @@
 
 use std::fmt::Write as _;
 
-use aedile_runtime::RunLimits;
-use aedile_runtime::control::Record;
+use aedile_control::{Record, RunLimits};
 use serde_json::{Map, Value, json};
 use toml_writer::{ToTomlKey as _, ToTomlValue as _, TomlKeyBuilder, TomlStringBuilder};
 

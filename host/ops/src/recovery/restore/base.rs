@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use aedile_clock::{Mutant, mutant};
-use aedile_log::{LogError, Reader, StoredLog, View};
-use aedile_runtime::archive::{
+use aedile_backup::archive::{
     ArchiveError, Chain, History, Lineage, LostRows, Relation, Replay, RestoreRecord,
     STALE_RESTORE, Unusable, find_fork, generation, is_pending, node_epochs, recorded_fork,
     recorded_fork_from_store, replay, supersedes,
 };
+use aedile_clock::{Mutant, mutant};
+use aedile_log::{LogError, Reader, StoredLog, View};
 use aedile_state::{Dialect, STANDALONE_KEY, State, Stream, StreamId};
 use aedile_storage::{StorageError, Store};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::archive::{Abandoned, Excluded, Lineage, RecordPosition, RestoreRecord};
+use aedile_backup::archive::{Abandoned, Excluded, Lineage, RecordPosition, RestoreRecord};
 use aedile_state::{NodeId, ObjectId, State};
 
 use super::fork::Fork;

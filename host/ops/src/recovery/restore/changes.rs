@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use aedile_control as control;
+use aedile_control::{Builtin, Versions, hold};
 use aedile_engine::Manifest;
-use aedile_runtime::control::Versions;
-use aedile_runtime::guard::PLUGIN_KEYS;
-use aedile_runtime::{Builtin, control, hold};
+use aedile_guard::PLUGIN_KEYS;
 use aedile_state::{Registry, State, StreamId};
 use serde::Serialize;
 

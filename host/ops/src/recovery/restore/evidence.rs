@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::archive::{Excluded, Lineage, RestoreRecord, is_pending};
+use aedile_backup::archive::{Excluded, Lineage, RestoreRecord, is_pending};
 use aedile_state::{ObjectId, State, StreamId, is_deleted};
 use aedile_storage::source::{Layout, layout};
 use aedile_storage::{StorageError, Store};

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::archive::node_epochs;
+use aedile_backup::archive::node_epochs;
 use aedile_state::{
     NodeId, ObjectId, ObjectRef, Registry, State, Stream, StreamId, is_composite, is_deleted,
 };

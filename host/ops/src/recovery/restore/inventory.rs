@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aedile_runtime::archive;
-use aedile_runtime::archive::{Chain, Replay};
+use aedile_backup::archive;
+use aedile_backup::archive::{Chain, Replay};
 use aedile_state::{NodeId, ObjectId, Operation, State, StreamId};
 use aedile_storage::source::{Layout, Source, layout};
 use aedile_storage::{

@@ -1,6 +1,6 @@
 //! The keys of a restored state: decisions, producers and names. This module does no I/O.
 
-use aedile_runtime::control::{carried_decisions, suspend_runs};
+use aedile_control::{carried_decisions, suspend_runs};
 use aedile_state::{NameRecord, Registry, Repair, State, StreamId};
 use aedile_storage::payload::{envelope_timestamp, is_kafka_batch};
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aedile_runtime::archive::node_epochs;
+use aedile_backup::archive::node_epochs;
 use aedile_state::{NodeId, State};
 use aedile_storage::{StorageUri, Store, StoreOptions};
 
@@ -46,7 +46,7 @@ pub(super) async fn registered(
         if let Some(store) = open(text, searched).await.transpose() {
             logs.push(RegisteredLog {
                 node,
-                location: aedile_sql::mask(text),
+                location: aedile_connect::mask(text),
                 store,
             });
         }

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aedile_backup::archive::{is_pending, node_epochs};
+use aedile_control::LeaseStatus;
 use aedile_log::Reader;
-use aedile_runtime::LeaseStatus;
-use aedile_runtime::archive::{is_pending, node_epochs};
 use aedile_state::{NodeId, ObjectId, Registry, State, Stream, StreamId, StreamState};
 use aedile_storage::source::Layout;
 use aedile_storage::{StorageError, Store, wal_prefix};

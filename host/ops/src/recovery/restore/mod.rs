@@ -39,9 +39,9 @@ mod write;
 
 use std::collections::BTreeMap;
 
+use aedile_backup::archive::{Lineage, REHEARSAL};
+use aedile_control::{Builtin, nonce};
 use aedile_log::Reader;
-use aedile_runtime::archive::{Lineage, REHEARSAL};
-use aedile_runtime::{Builtin, nonce};
 use aedile_state::{Dialect, Mode, NodeId, contradiction};
 use aedile_storage::{Store, StoreOptions};
 use futures_util::future::BoxFuture;

@@ -1,6 +1,6 @@
 //! Keeps a restore from mixing two standalone clusters, or two databases of one.
 
-use aedile_runtime::admission::{CheckDepth, Refusal, RefusalKind, is_store_in_use, running_rival};
+use aedile_backup::admission::{CheckDepth, Refusal, RefusalKind, is_store_in_use, running_rival};
 use aedile_state::{Mode, STANDALONE_KEY, State};
 use aedile_storage::Store;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use aedile_runtime::control;
-use aedile_runtime::control::{Record, Versions, state_version};
+use aedile_control as control;
+use aedile_control::{Record, Versions, state_version};
 use aedile_state::State;
 use serde::Serialize;
 

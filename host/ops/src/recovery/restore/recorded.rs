@@ -4,7 +4,7 @@
 //! rehearsal, so it is no part of the archive. But if the database is lost again before the next
 //! backup, nothing else tells the new writes from those of a fork.
 
-use aedile_runtime::archive::{Chain, Lineage, replay};
+use aedile_backup::archive::{Chain, Lineage, replay};
 use aedile_state::{ObjectId, State};
 use aedile_storage::Store;
 

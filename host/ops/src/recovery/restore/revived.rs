@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use aedile_backup::archive::{Chain, generation};
 use aedile_log::StoredLog;
-use aedile_runtime::archive::{Chain, generation};
 use aedile_state::{Registry, State, Stream, is_deleted};
 use aedile_storage::Store;
 

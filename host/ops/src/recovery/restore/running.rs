@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aedile_clock::SharedClock;
+use aedile_control::LeaseStatus;
 use aedile_log::{LogError, Reader, View};
-use aedile_runtime::LeaseStatus;
 
 use super::inventory::Inventory;
 use super::wal;

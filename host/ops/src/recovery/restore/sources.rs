@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::archive::RecordPosition;
+use aedile_backup::archive::RecordPosition;
 use aedile_state::{NodeId, ObjectId, State, StreamId};
 use aedile_storage::source::{Layout, Source};
 use aedile_storage::{IndexEntry, KeyKind, key_kind};

@@ -1,6 +1,6 @@
 //! What has become of a chain's history, and whether a restore has been carried out in it already.
 
-use aedile_runtime::archive::{Chain, History, Lineage, Relation, RestoreRecord, generation};
+use aedile_backup::archive::{Chain, History, Lineage, Relation, RestoreRecord, generation};
 use aedile_state::State;
 
 use super::report::Restore;

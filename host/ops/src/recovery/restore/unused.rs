@@ -1,6 +1,6 @@
 //! Whether a restored database may write to the store before PicoMQ has started on it.
 
-use aedile_runtime::archive::{Lineage, REHEARSAL};
+use aedile_backup::archive::{Lineage, REHEARSAL};
 use aedile_state::State;
 use aedile_storage::Store;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use aedile_runtime::archive::RecordPosition;
+use aedile_backup::archive::RecordPosition;
 use aedile_state::{NodeId, State};
 use aedile_storage::source::read;
 use aedile_storage::wal::{self, HEADER_BYTES, split_header};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use aedile_backup::archive;
+use aedile_backup::archive::{Chain, Header, Lineage};
 use aedile_log::replace_log;
-use aedile_runtime::archive;
-use aedile_runtime::archive::{Chain, Header, Lineage};
 use aedile_state::{Mode, ObjectId, ObjectKind, ObjectRef, Range, Ranges, State};
 use aedile_storage::{FileKey, Store, source};
 use bytes::Bytes;
@@ -210,7 +210,7 @@ async fn save_database(
         );
         let file = archive::encode(&header, rows.iter().map(|(_, row)| row));
         let file = file.map_err(|error| Error::Backend(error.into()))?;
-        let name = chain.name_for(&header, aedile_runtime::nonce(clock));
+        let name = chain.name_for(&header, aedile_control::nonce(clock));
         save(store, &format!("{REPLACED}{name}"), file.into()).await?;
     }
     Ok(key)
@@ -227,7 +227,7 @@ async fn save_state(
     let header = Header::new(state, 0, index, clock.unix().0);
     let file =
         archive::encode_snapshot(&header, state).map_err(|error| Error::Backend(error.into()))?;
-    let nonce = aedile_runtime::nonce(clock);
+    let nonce = aedile_control::nonce(clock);
     let chain = Chain::new(number, header.generation, nonce);
     let name = format!("{folder}{}", chain.name_for(&header, nonce));
     Ok((chain, save(store, &name, file.into()).await?))

@@ -1,9 +1,9 @@
 //! Keeps Aedile from deleting a deleted stream's records while they are copied.
 
 use aedile_clock::SharedClock;
+use aedile_control::hold::{Hold, Target};
+use aedile_control::{UNDELETE_HOLDER, hold};
 use aedile_log::Log;
-use aedile_runtime::control::UNDELETE_HOLDER;
-use aedile_runtime::hold::{self, Hold, Target};
 
 use crate::Error;
 use crate::recovery::history::Deletion;

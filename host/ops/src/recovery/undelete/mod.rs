@@ -10,11 +10,11 @@ mod holds;
 mod report;
 mod sources;
 
+use aedile_backup::archive::is_pending;
 use aedile_clock::SharedClock;
+use aedile_control::RuntimeOptions;
+use aedile_guard::{verify_history, verify_objects};
 use aedile_log::{Log, StoredLog};
-use aedile_runtime::RuntimeOptions;
-use aedile_runtime::archive::is_pending;
-use aedile_runtime::guard::{verify_history, verify_objects};
 use aedile_state::{Command, Registry, State, StreamId, Value};
 use aedile_storage::Store;
 

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use aedile_runtime::archive::Lineage;
-use aedile_runtime::guard::{RecordedParts, recorded_parts};
+use aedile_backup::archive::Lineage;
+use aedile_picomq::{RecordedParts, recorded_parts};
 use aedile_state::{ObjectId, ObjectRef, State, StreamId, is_composite};
 use aedile_storage::source::{Layout, Source, layout};
 use aedile_storage::{IndexEntry, LeftoverKind, Listing, StorageError, Store, object_key};

@@ -1,10 +1,11 @@
 //! Decides whether a run may be retried, and what to warn of. It has no clock or I/O.
 
-use aedile_log::RunRecord;
-use aedile_runtime::control::{
-    Declared, Doubt, RequestedRun, RetriedRun, RunOrigin, RunState, UnsettledRun,
+use aedile_control::model::runs;
+use aedile_control::{
+    Declared, Doubt, Items, RequestedRun, RetriedRun, RunDetail, RunOrigin, RunOutcome, RunState,
+    RunTrigger, UnsettledRun,
 };
-use aedile_runtime::{Items, RunDetail, RunOutcome, RunTrigger, runs};
+use aedile_log::RunRecord;
 
 use crate::format;
 

@@ -6,9 +6,9 @@
 pub(crate) mod notices;
 pub(crate) mod report;
 
+use aedile_backup::admission::{CheckDepth, Refusal, RefusalKind, check_admission};
+use aedile_backup::archive::ArchiveError;
 use aedile_log::Reader;
-use aedile_runtime::admission::{CheckDepth, Refusal, RefusalKind, check_admission};
-use aedile_runtime::archive::ArchiveError;
 use aedile_state::{Mode, State};
 use aedile_storage::Store;
 

@@ -1,12 +1,11 @@
 //! Tells an operator that a change to a standalone database has no effect yet, or no backup.
 
-use aedile_log::Log;
-use aedile_log::LogError;
-use aedile_runtime::admission::{Refusal, RefusalKind};
-use aedile_runtime::archive::is_pending;
-use aedile_runtime::control::{ClusterReport, Heartbeats};
+use aedile_backup::admission::{Refusal, RefusalKind};
+use aedile_backup::archive::is_pending;
+use aedile_control as control;
+use aedile_control::{ClusterReport, Heartbeats, JobState};
+use aedile_log::{Log, LogError};
 use aedile_runtime::scheduler::BACKUP_GRANT;
-use aedile_runtime::{JobState, control};
 use aedile_state::{Mode, State};
 
 use super::report::known_refusal;

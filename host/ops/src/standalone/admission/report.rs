@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use aedile_log::{NodeRecord, Reader};
-use aedile_runtime::admission::{
+use aedile_backup::admission::{
     Admission, CheckDepth, Refusal, RefusalKind, check_admission, noted_refusal,
 };
-use aedile_runtime::archive::is_pending;
-use aedile_runtime::{Heartbeat, LeaseStatus, Role, UNVERIFIED_ADDRESS, confirmed_at};
+use aedile_backup::archive::is_pending;
+use aedile_control::{Heartbeat, LeaseStatus, Role, UNVERIFIED_ADDRESS, confirmed_at};
+use aedile_log::{NodeRecord, Reader};
 use aedile_state::{Mode, State};
 use aedile_storage::{CLUSTER_ID_KEY, FileError, FileKey, Store};
 

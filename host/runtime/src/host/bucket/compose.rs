@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use aedile_engine::wit::{CallError, ErrorKind};
+use aedile_guard::Item;
+use aedile_guard::backend::{Backend, Effect, Simulated, effect};
 use aedile_storage::{FileError, FileKey};
 use futures_util::future::try_join_all;
 
 use super::{Bucket, LOOKUPS, Result, fail};
-use crate::backend::{Backend, Effect, Simulated, effect};
-use crate::guard::Item;
 
 const COMMAND: &str = "ComposeFile";
 

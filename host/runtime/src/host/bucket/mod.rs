@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aedile_engine::wit::{BucketEntry, CallError, Copied, ErrorKind};
+use aedile_guard::backend::{Backend, BackendError, Effect, Mode, Simulated};
+use aedile_guard::{Guards, Item};
 use aedile_log::View;
 use aedile_state::{ObjectId, is_composite};
 use aedile_storage::{Composite, CopySource, FileError, FileKey, object_key};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use crate::backend::{Backend, BackendError, Effect, Mode, Simulated};
-use crate::guard::{Guards, Item};
 use crate::host::PluginHost;
 use crate::host::effects::CallFailure;
 use crate::host::notes::TickRecorder;

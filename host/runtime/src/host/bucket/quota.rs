@@ -1,11 +1,11 @@
 //! Enforces the quota on a plugin's files.
 
+use aedile_control::model::lock;
 use aedile_engine::wit::ErrorKind;
+use aedile_guard::backend::Backend;
 use aedile_storage::FileKey;
 
 use super::{Bucket, Result, fail};
-use crate::backend::Backend;
-use crate::model::lock;
 
 const PAGE: usize = 1000;
 

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use aedile_app_db::Session;
 use aedile_clock::BootInstant;
-use aedile_database::Session;
+use aedile_control::model::lock;
+use aedile_control::model::tick::{TickOutcome, describe};
+use aedile_control::model::wait::Wait;
 use aedile_engine::{LimitName, TickEnd};
+use aedile_guard::Guards;
+use aedile_guard::backend::Backend;
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use super::waits::Waits;
-use crate::backend::Backend;
-use crate::guard::Guards;
 use crate::host::notes::{CallRecord, Impact, TickRecorder};
-use crate::model::lock;
-use crate::model::tick::{TickOutcome, describe};
-use crate::model::wait::Wait;
 
 /// Looking up a metric costs too much to do it for every call that is not work in itself.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);

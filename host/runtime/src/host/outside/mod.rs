@@ -6,14 +6,14 @@
 mod account;
 mod waits;
 
+use aedile_control::model::wait::{Wait, WaitCause};
 use aedile_engine::Fatal;
 use aedile_engine::wit::HostError;
+use aedile_guard::backend::{Backend, BackendError, Dry, Effect, Evidence};
 
 pub(crate) use self::account::Account;
 use super::PluginHost;
 use super::notes::CallRecord;
-use crate::backend::{Backend, BackendError, Dry, Effect, Evidence};
-use crate::model::wait::{Wait, WaitCause};
 
 /// What the plugin gets from a service.
 pub(super) type Returned<S> = Result<<S as Service>::Response, <S as Service>::Error>;

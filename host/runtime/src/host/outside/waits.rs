@@ -2,12 +2,11 @@
 
 use std::sync::{Mutex, OnceLock};
 
-use aedile_database::Turn;
+use aedile_app_db::Turn;
+use aedile_control::model::lock;
+use aedile_control::model::wait::{Wait, WaitCause};
 use aedile_engine::WaitedTime;
 use tokio_util::sync::CancellationToken;
-
-use crate::model::lock;
-use crate::model::wait::{Wait, WaitCause};
 
 /// What one tick waits for.
 #[derive(Debug, Default)]

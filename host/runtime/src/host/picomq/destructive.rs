@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use aedile_control::hold;
+use aedile_control::hold::Target;
 use aedile_engine::wit::{Compaction, StreamAt, Transfer, Trim};
 use aedile_log::View;
 use aedile_state::{
     Command, CompactRequest, NOOP, NodeId, ObjectId, Operation, Registry, State, Stream, StreamId,
     StreamState, is_composite,
 };
-
-use crate::control::picomq::hold::{self, Target};
 
 /// Maximum objects per compaction.
 const OBJECTS: usize = 1000;
@@ -278,8 +278,9 @@ pub(crate) fn transfer(view: &View, transfer: Transfer) -> Checked {
 
 #[cfg(test)]
 mod tests {
+    use aedile_tests_support::catalog::world::World;
+
     use super::*;
-    use crate::guard::picomq::testing::World;
 
     fn view(world: &World) -> View {
         View {

@@ -2,12 +2,14 @@
 
 use aedile_engine::Reply;
 use aedile_engine::wit::{Answer, CallError, ErrorKind, Upload, UploadPage, Version, VersionPage};
+use aedile_guard::backend::Backend;
+use aedile_picomq::sweeps::leftovers::{
+    Candidate, LeftoverError, Leftovers, Scanned, command_name,
+};
 use aedile_storage::{LeftoverKind, StorageError};
 
-use crate::backend::Backend;
 use crate::host::PluginHost;
 use crate::host::effects::CallFailure;
-use crate::tasks::picomq::leftovers::{Candidate, LeftoverError, Leftovers, Scanned, command_name};
 
 /// Maximum bytes of the reason for keeping an entry, so that a full page fits one call.
 const REASON_BYTES: usize = 400;

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::Ordering;
 
+use aedile_control::model::lock;
 use aedile_engine::Call;
 use aedile_engine::wit::{DeleteOutcome, HostError, Sweep};
+use aedile_guard::Action;
+use aedile_guard::backend::Backend;
+use aedile_picomq::sweeps::orphans::SweepStep;
 use aedile_state::ObjectId;
 
-use crate::backend::Backend;
-use crate::guard::Action;
 use crate::host::PluginHost;
-use crate::model::lock;
-use crate::tasks::picomq::orphans::SweepStep;
 
 impl<B: Backend> PluginHost<B> {
     pub(crate) async fn sweep(&self) -> Call<Sweep> {

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use aedile_engine::Reply;
 use aedile_engine::wit::ReclaimedParts;
+use aedile_guard::backend::Backend;
 
-use crate::backend::Backend;
 use crate::host::PluginHost;
 
 impl<B: Backend> PluginHost<B> {

@@ -4,11 +4,10 @@ use std::sync::atomic::Ordering;
 
 use aedile_engine::Call;
 use aedile_engine::wit::{DeleteOutcome, HostError, Refusal, Stored};
+use aedile_guard::backend::{Backend, metrics};
 use aedile_state::ObjectId;
 use aedile_storage::StorageError;
 
-use crate::backend::{Backend, metrics};
-use crate::guard;
 use crate::host::PluginHost;
 
 impl<B: Backend> PluginHost<B> {
@@ -16,7 +15,7 @@ impl<B: Backend> PluginHost<B> {
         let asked: Vec<ObjectId> = ids.iter().copied().map(ObjectId).collect();
         let gc = self.tasks.gc.clone();
         let plugin = self.plugin.clone();
-        let limit = guard::CallLimit::new(ids.len(), &self.stop);
+        let limit = aedile_picomq::CallLimit::new(ids.len(), &self.stop);
         // The task outlives an interrupted tick, but only to join its requests.
         let _interrupted = limit.end_on_drop();
         let deletions = self
@@ -29,7 +28,7 @@ impl<B: Backend> PluginHost<B> {
     pub(crate) fn outcomes(
         &self,
         ids: &[u64],
-        deletions: Vec<guard::Deletion>,
+        deletions: Vec<aedile_picomq::Deletion>,
     ) -> Vec<DeleteOutcome> {
         let labels: Vec<_> = ids
             .iter()
@@ -122,35 +121,37 @@ impl<B: Backend> PluginHost<B> {
 }
 
 /// The result's name in the run history, which omits postponed objects.
-fn label(deletion: &guard::Deletion) -> Option<&'static str> {
+fn label(deletion: &aedile_picomq::Deletion) -> Option<&'static str> {
     match deletion {
-        guard::Deletion::Outcome(outcome) => Some(metrics::word(outcome)),
-        guard::Deletion::Refused(guard::Refusal::Retained(_)) => Some("held"),
-        guard::Deletion::Refused(_) => Some("refused"),
-        guard::Deletion::Postponed => None,
+        aedile_picomq::Deletion::Outcome(outcome) => Some(metrics::word(outcome)),
+        aedile_picomq::Deletion::Refused(aedile_picomq::Refusal::Retained(_)) => Some("held"),
+        aedile_picomq::Deletion::Refused(_) => Some("refused"),
+        aedile_picomq::Deletion::Postponed => None,
     }
 }
 
-fn to_outcome(deletion: guard::Deletion) -> DeleteOutcome {
+fn to_outcome(deletion: aedile_picomq::Deletion) -> DeleteOutcome {
     use aedile_storage::DeleteOutcome as Outcome;
     match deletion {
-        guard::Deletion::Outcome(outcome) => match outcome {
+        aedile_picomq::Deletion::Outcome(outcome) => match outcome {
             Outcome::Deleted => DeleteOutcome::Deleted,
             Outcome::Absent => DeleteOutcome::Absent,
             Outcome::Throttled => DeleteOutcome::Throttled,
             Outcome::Retry(text) => DeleteOutcome::Retry(text),
             Outcome::Denied(text) => DeleteOutcome::Denied(text),
-            Outcome::NotSent => DeleteOutcome::Retry(guard::NOT_SENT.to_owned()),
+            Outcome::NotSent => DeleteOutcome::Retry(aedile_picomq::NOT_SENT.to_owned()),
         },
-        guard::Deletion::Refused(refusal) => DeleteOutcome::Refused(match refusal {
-            guard::Refusal::NotMarked => Refusal::NotMarked,
-            guard::Refusal::KeepData => Refusal::KeepData,
-            guard::Refusal::Conflict(text) => Refusal::Conflict(text),
-            guard::Refusal::Parked(text) | guard::Refusal::Retained(text) => Refusal::Parked(text),
-            guard::Refusal::StoreSuspect(text) => Refusal::StoreSuspect(text),
+        aedile_picomq::Deletion::Refused(refusal) => DeleteOutcome::Refused(match refusal {
+            aedile_picomq::Refusal::NotMarked => Refusal::NotMarked,
+            aedile_picomq::Refusal::KeepData => Refusal::KeepData,
+            aedile_picomq::Refusal::Conflict(text) => Refusal::Conflict(text),
+            aedile_picomq::Refusal::Parked(text) | aedile_picomq::Refusal::Retained(text) => {
+                Refusal::Parked(text)
+            }
+            aedile_picomq::Refusal::StoreSuspect(text) => Refusal::StoreSuspect(text),
         }),
         // Plugins match this text, because the released variant cannot gain a case.
-        guard::Deletion::Postponed => DeleteOutcome::Retry("postponed".to_owned()),
+        aedile_picomq::Deletion::Postponed => DeleteOutcome::Retry("postponed".to_owned()),
     }
 }
 

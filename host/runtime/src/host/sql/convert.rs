@@ -1,6 +1,6 @@
 //! Converts between the types of `wit/sql.wit` and those of `aedile-database`, which mirror them.
 
-use aedile_database::{Error, ErrorKind, Reply, Rows, Statement, Value};
+use aedile_app_db::{Error, ErrorKind, Reply, Rows, Statement, Value};
 use aedile_engine::SqlReply;
 use aedile_engine::wit::{SqlColumn, SqlError, SqlErrorKind, SqlResultSet, SqlStart, SqlValue};
 

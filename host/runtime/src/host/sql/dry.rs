@@ -1,17 +1,18 @@
 //! What a dry run shows of a SQL call, and what its result proves.
 
-use aedile_database::{Origin, Reply};
+use aedile_app_db::{Origin, Reply};
+use aedile_control::PREPARED_WRITES;
+use aedile_control::model::not_exercised::{DataSource, NotExercised};
 use aedile_engine::credentials::masked_text;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
 use aedile_engine::{Fatal, SqlCall};
+use aedile_guard::backend::{Backend, Dry, Effect, Evidence, fingerprint};
 
 use super::open::Mode;
 use super::tally::{CallKind, STATEMENT, TRANSACTION};
 use super::{Checked, Response, Sql};
-use crate::backend::{Backend, Dry, Effect, Evidence, fingerprint};
 use crate::host::PluginHost;
 use crate::host::outside::{DryAnswer, Returned, Service as _};
-use crate::model::not_exercised::{DataSource, NotExercised, PREPARED_WRITES};
 
 /// How much of a statement a plan shows.
 const SHOWN_CHARS: usize = 100;

@@ -1,14 +1,14 @@
 //! Who owns the keys of a tick's transactions.
 
-use aedile_database::KeyScope;
+use aedile_app_db::KeyScope;
+use aedile_control::model::cluster_id;
+use aedile_control::runs::resumable::resumable_runs;
 use aedile_engine::Fatal;
 use aedile_engine::wit::CallError;
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, BackendError};
 
-use crate::backend::{Backend, BackendError};
-use crate::control::resumable::resumable_runs;
-use crate::guard::Guards;
 use crate::host::PluginHost;
-use crate::model::cluster_id;
 
 /// The tick's scope, once every later leader is bound to find the same ids.
 pub(super) async fn durable_scope<B: Backend>(

@@ -5,14 +5,17 @@ mod dry;
 mod keys;
 mod open;
 mod queue;
-pub(crate) mod tally;
+pub mod tally;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_database::{Budget, Call, Dialect, Error, ErrorKind, Key, KeyScope, Origin, Reply};
+use aedile_app_db::{Budget, Call, Dialect, Error, ErrorKind, Key, KeyScope, Origin, Reply};
+use aedile_control as control;
+use aedile_control::model::lock;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
 use aedile_engine::{Fatal, SqlCall, SqlReply, SqlRequest};
+use aedile_guard::backend::{Backend, Dry};
 use tokio::runtime::Handle;
 
 use self::open::OpenDatabase;
@@ -20,9 +23,6 @@ use self::tally::CallKind;
 use super::PluginHost;
 use super::notes::CallRecord;
 use super::outside::{Account, DryAnswer, Needs, Returned, Service};
-use crate::backend::{Backend, Dry};
-use crate::control;
-use crate::model::lock;
 
 /// The grace period for a call after a stop request, which a blocked plugin cannot check for.
 const STOP_GRACE: Duration = Duration::from_secs(3);

@@ -1,11 +1,11 @@
 //! Decides which database a name stands for, and whether its writes are executed.
 
-use aedile_database::{Database, Dialect, Error, Origin, Session};
+use aedile_app_db::{Database, Dialect, Error, Origin, Session};
 use aedile_engine::wit::SqlError;
+use aedile_guard::backend::Backend;
 
 use super::tally::Tally;
 use super::{Response, convert};
-use crate::backend::Backend;
 use crate::host::PluginHost;
 
 /// No entry has a longer name.

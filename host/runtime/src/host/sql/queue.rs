@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use aedile_database::{Answer, Budget, Call, Error, ErrorKind, Key, KeyScope};
+use aedile_app_db::{Answer, Budget, Call, Error, ErrorKind, Key, KeyScope};
+use aedile_control::model::cluster_id;
+use aedile_control::model::wait::{Wait, WaitCause};
 use aedile_engine::Fatal;
+use aedile_guard::backend::Backend;
 
 use super::Sql;
 use super::open::OpenDatabase;
-use crate::backend::Backend;
 use crate::host::PluginHost;
-use crate::model::cluster_id;
-use crate::model::wait::{Wait, WaitCause};
 
 /// How long a tick that can start again waits for a connection itself. Its task then does, so that
 /// the wait holds no instance, delays no change, and loses no attempt in a crash.

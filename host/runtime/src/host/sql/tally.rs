@@ -1,16 +1,16 @@
 //! Decides how SQL calls are counted. Each statement and each transaction is counted once.
 
-use aedile_database::Reply;
+use aedile_app_db::Reply;
 use aedile_engine::SqlCall;
 use aedile_engine::wit::{SqlError, SqlErrorKind};
+use aedile_guard::Item;
 
 use super::Response;
 use super::convert::INCOMPLETE_ROLLBACK;
-use crate::guard::Item;
 use crate::host::notes::{CallRecord, Impact};
 
 /// The name of a statement in plans, metrics and the run history.
-pub(crate) const STATEMENT: &str = "SqlStatement";
+pub const STATEMENT: &str = "SqlStatement";
 /// The same for a transaction.
 pub(super) const TRANSACTION: &str = "SqlTransaction";
 

@@ -4,18 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::{JobSpec, RuntimeError, RuntimeOptions};
 use aedile_engine::{Control, Host};
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend as _, BackendError, Live};
 use aedile_lease::Keeper;
 use aedile_log::Log;
+use aedile_picomq::RetryPolicy;
 use tokio_util::sync::CancellationToken;
 
 use super::{Parts, build_context, close};
-use crate::backend::{Backend as _, BackendError, Live};
-use crate::guard::{Guards, RetryPolicy};
 use crate::host::PluginHost;
-use crate::model::error::RuntimeError;
-use crate::model::options::RuntimeOptions;
-use crate::model::spec::JobSpec;
 use crate::node::context::NodeContext;
 use crate::node::pass::AcquiredTerm;
 use crate::source::JobSet;
@@ -41,7 +40,7 @@ impl Ticks {
         let (context, keeper) = build_context(
             options,
             parts,
-            crate::backend::services::Services::default(),
+            aedile_outbound::Services::default(),
             JobSet::default(),
             RetryPolicy::Once,
         );

@@ -6,26 +6,22 @@ pub mod bench;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_backup::admission::lost_commits::lacks_decisions;
 use aedile_clock::{SharedClock, watch};
+use aedile_control::compat::LeasePolicy;
+use aedile_control::model::entropy::Entropy;
+use aedile_control::node::stop_file;
+use aedile_control::{Outcome, RuntimeError, RuntimeOptions, Status, WithReclaimed};
 use aedile_engine::Engine;
 use aedile_lease::{Freezer, Keeper};
 use aedile_log::{Log, SnapshotRole, survive_losses};
+use aedile_outbound::Services;
+use aedile_picomq::RetryPolicy;
 use aedile_storage::Store;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::lost_commits::lacks_decisions;
-use crate::backend::services::Services;
-use crate::control::picomq::compat::LeasePolicy;
-use crate::control::stop_file;
-use crate::guard::RetryPolicy;
-use crate::model::entropy::Entropy;
-use crate::model::error::RuntimeError;
-use crate::model::options::RuntimeOptions;
-use crate::model::reclaimed::WithReclaimed;
-use crate::model::report::Outcome;
-use crate::model::status::Status;
 use crate::node::context::{Dependencies, NodeContext};
 use crate::node::election::Election;
 use crate::node::lease_state::LeaseState;
@@ -299,7 +295,7 @@ impl RuntimeHandle {
 
 #[cfg(test)]
 impl RuntimeHandle {
-    pub(crate) fn watchdog(&self) -> &crate::model::watchdog::Watchdog {
+    pub(crate) fn watchdog(&self) -> &aedile_control::model::watchdog::Watchdog {
         &self.context.watchdog
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use aedile_control::keys::key_subject::PLUGINS;
 use aedile_engine::has_effects;
+use aedile_guard::backend::{Effects, fingerprint};
 use aedile_state::Command;
 
-use crate::backend::{Effects, fingerprint};
-use crate::control::key_subject::PLUGINS;
 use crate::source::LoadedJob;
 
 /// Maximum number of differences listed in a summary.

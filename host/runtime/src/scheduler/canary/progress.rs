@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aedile_clock::{Mutant, mutant};
+use aedile_control::WantedState;
+use aedile_control::model::not_exercised::{DataSource, NotExercised};
 use aedile_engine::Grant;
 
-use crate::model::not_exercised::{DataSource, NotExercised};
-use crate::model::status::WantedState;
 use crate::source::Canary;
 
 /// A canary fails once it has asked for this many retries in a row that the current version

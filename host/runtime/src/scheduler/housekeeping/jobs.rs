@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use aedile_clock::watch;
+use aedile_control::status::job_health::facts::Event;
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend as _, BackendError, Live};
 
 use super::{pause, report};
-use crate::backend::{Backend as _, BackendError, Live};
-use crate::control::job_health::facts::Event;
-use crate::guard::Guards;
 use crate::scheduler::step_down::step_down;
 use crate::scheduler::{TermContext, cron};
 use crate::source::JobSet;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::watch;
+use aedile_guard::backend::BackendError;
 
 pub(super) use self::storage::log_reclaimed;
 use super::TermContext;
 use super::request_sweep::sweep_requests;
-use crate::backend::BackendError;
 use crate::source::JobSet;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::watch;
+use aedile_control::ReclaimedTotals;
+use aedile_guard::backend::{Backend as _, Live};
+use aedile_picomq::{Gc, update_parked};
 
 use super::{pause, report};
-use crate::backend::{Backend as _, Live};
-use crate::guard::{Gc, update_parked};
-use crate::model::reclaimed::ReclaimedTotals;
 use crate::scheduler::TermContext;
 use crate::source::JobSet;
 

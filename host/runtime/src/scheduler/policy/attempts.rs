@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use aedile_clock::{Mutant, mutant};
+use aedile_control::model::run_phase::Phase;
+use aedile_control::{RunLimits, RunOutcome};
 use serde::{Deserialize, Serialize};
-
-use crate::model::outcome::RunOutcome;
-use crate::model::run_limits::RunLimits;
-use crate::model::run_phase::Phase;
 
 /// The delay before the second attempt of a run with `attempts`, which then doubles.
 const FIRST_DELAY: Duration = Duration::from_secs(30);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use aedile_clock::UnixMillis;
+use aedile_control::model::elapsed;
+use aedile_control::model::timetable::Timetable;
 
 use super::attempts::{self, MAX_REQUESTED_DELAY};
-use crate::model::elapsed;
-use crate::model::timetable::Timetable;
 use crate::source::LoadedJob;
 
 const DEFAULT_ATTEMPTS: u32 = 7;

@@ -1,14 +1,13 @@
 //! Finds the next run on an interval.
 
 use aedile_clock::{BootInstant, UnixMillis};
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::{cluster_id, elapsed};
+use aedile_control::{is_healthy, last_run_time, revision};
+use aedile_guard::backend::Backend as _;
 use aedile_state::State;
 
 use super::RecordedSchedule;
-use crate::backend::Backend as _;
-use crate::control::job_health::due::last_run_time;
-use crate::control::{is_healthy, revision};
-use crate::model::run_id::RunIdentity;
-use crate::model::{cluster_id, elapsed};
 use crate::scheduler::catch_up::CatchUp;
 use crate::scheduler::last_run;
 use crate::scheduler::open_run::{OpenRun, later};

@@ -3,18 +3,17 @@
 use std::time::Duration;
 
 use aedile_clock::{BootInstant, UnixMillis};
+use aedile_control::model::elapsed;
+use aedile_control::model::outcome::AttemptUse;
+use aedile_control::model::run_id::RunIdentity;
+use aedile_control::model::schedule::Failure;
+use aedile_control::model::timetable::Timetable;
+use aedile_control::runs::unsettled;
+use aedile_control::{RunTrigger, UnsettledRun, nonce};
+use aedile_guard::backend::Backend as _;
 
 use super::{RETRY_DELAY, RecordedSchedule, without_jump};
-use crate::backend::Backend as _;
-use crate::control::unsettled::{self, UnsettledRun};
 use crate::host::run::IdUse;
-use crate::model::elapsed;
-use crate::model::entropy::nonce;
-use crate::model::outcome::AttemptUse;
-use crate::model::run_id::RunIdentity;
-use crate::model::schedule::Failure;
-use crate::model::timetable::Timetable;
-use crate::model::trigger::RunTrigger;
 use crate::scheduler::open_run::{self, LastTick, Offer, OpenRun, later};
 use crate::scheduler::policy::attempts::{Ending, Event, MAX_REQUESTED_DELAY};
 use crate::scheduler::policy::{Due, ScheduleChange, Ticked, Trigger};

@@ -1,19 +1,15 @@
 //! Ends the [run](PassRun) that a single pass has started for a named job.
 
 use aedile_clock::UnixMillis;
+use aedile_control::revisions::read::was_granted_writes;
+use aedile_control::runs::pass_run::PassRun;
+use aedile_control::runs::run_mark::may_have_acted;
+use aedile_control::{Repetition, RunDetail, RunOutcome, RunTrigger, retry_advice};
+use aedile_guard::backend::Backend as _;
 use aedile_log::View;
 use aedile_state::State;
 
 use super::Runner;
-use crate::backend::Backend as _;
-use crate::control::pass_run::PassRun;
-use crate::control::read::was_granted_writes;
-use crate::control::repetition::Repetition;
-use crate::control::run_mark::may_have_acted;
-use crate::control::unsettled::retry_advice;
-use crate::model::outcome::RunOutcome;
-use crate::model::run_detail::RunDetail;
-use crate::model::trigger::RunTrigger;
 use crate::scheduler::TickResult;
 use crate::scheduler::catch_up::CatchUp;
 use crate::scheduler::recorded_schedule::database_time;

@@ -4,19 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
+use aedile_control as control;
+use aedile_control::revisions::rollback::AUTOMATIC_AUTHOR;
+use aedile_control::revisions::versions::recent;
+use aedile_control::{
+    Action, JobSpec, NO_STAND_IN, Origin, Problem, Record, RolledBack, Versions, Wanted,
+    WantedState, grant_command, revision_key,
+};
 use aedile_state::State;
 
 use super::Deployed;
 use super::fetch::Job;
 use super::select::{Base, Choice, LoadState, RevisionEntry, choose, versions};
-use crate::control::rollback::AUTOMATIC_AUTHOR;
-use crate::control::stand_in::NO_STAND_IN;
-use crate::control::versions::{Versions, recent};
-use crate::control::{self, Action, Record, grant_command, revision_key};
-use crate::model::origin::Origin;
-use crate::model::report::Problem;
-use crate::model::spec::JobSpec;
-use crate::model::status::{RolledBack, Wanted, WantedState};
 use crate::source::load::{Canary, LoadedJob, timetable};
 use crate::source::shared::{Claim, SharedModules};
 

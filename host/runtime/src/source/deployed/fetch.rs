@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_control::{
+    Builtin, JobSpec, ModuleRef, Origin, Record, is_standalone_default, missing_grants, module_of,
+};
 use aedile_engine::{Engine, Manifest, Plugin};
 use aedile_storage::Store;
 use aedile_supply::Trust;
 use tokio::sync::mpsc;
 
 use super::select::LoadState;
-use crate::control::instance::module_of;
-use crate::control::standalone::is_standalone_default;
-use crate::control::{ModuleRef, Record, missing_grants};
-use crate::model::options::Builtin;
-use crate::model::origin::Origin;
-use crate::model::spec::JobSpec;
 use crate::source::failure::{LoadFailure, Persistence};
 use crate::source::load::{LoadedJob, ready};
 use crate::source::shared::{Claim, SharedModules};

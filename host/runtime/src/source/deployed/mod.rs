@@ -2,7 +2,7 @@
 //!
 //! Each plugin runs its latest loadable revision. The current version keeps running until a
 //! newer one is ready, so several quick deploys cause a single swap, unless it may not
-//! [stand in](crate::control::stand_in). Revisions and instances [share](super::shared) a module.
+//! [stand in](aedile_control::revisions::stand_in). Revisions and instances [share](super::shared) a module.
 
 mod deployment;
 mod fetch;
@@ -14,22 +14,20 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use aedile_clock::{BootInstant, SharedClock};
+use aedile_control as control;
+use aedile_control::keys::key_subject::{Topic, subject};
+use aedile_control::model::entropy::Entropy;
+use aedile_control::{Problem, RolledBack, Wanted};
 use aedile_state::{KeyWatch, Mode, State};
+pub(crate) use fetch::{RevisionLoader, Viability};
 use tokio::sync::mpsc;
 use tokio::task::{Id, JoinError, JoinSet};
-
-pub(crate) use fetch::{RevisionLoader, Viability};
 
 use self::deployment::Deployment;
 use self::fetch::{FetchError, Job};
 use self::select::{Failed, LoadState};
-use super::Problem;
 use super::failure::backoff;
 use super::load::LoadedJob;
-use crate::control;
-use crate::control::key_subject::{Topic, subject};
-use crate::model::entropy::Entropy;
-use crate::model::status::{RolledBack, Wanted};
 
 /// The rollout status of a deployed plugin on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

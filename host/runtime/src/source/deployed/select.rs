@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
+use aedile_control::revisions::stand_in::Behaviour;
+use aedile_control::revisions::versions::Listed;
+use aedile_control::{ModuleRef, Record, Versions};
 use aedile_engine::Grant;
 
-use crate::control::stand_in::Behaviour;
-use crate::control::versions::{Listed, Versions};
-use crate::control::{ModuleRef, Record};
 use crate::source::load::LoadedJob;
 
 /// The load state of a revision on this node.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use aedile_clock::BootInstant;
+use aedile_control::{Action, ModuleRef, Record, StoredModule};
 use aedile_engine::Grant;
 
 use super::select::{Base, Choice, Failed, LoadState, RevisionEntry, choose, versions};
-use crate::control::{Action, ModuleRef, Record, StoredModule};
 use crate::source::LoadedJob;
 use crate::tests::cluster::kv_ttl;
 

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use aedile_clock::UnixMillis;
+use aedile_control::latest_number;
+use aedile_control::status::job_health::facts::{Event, Facts, Urgency};
 use aedile_lease::Authority;
 use aedile_log::{HealthRow, RunRecord};
 use aedile_state::State;
-
-use crate::control::job_health::facts::{Event, Facts, Urgency};
-use crate::control::latest_number;
 
 /// The most events that are kept until a job's row has been read.
 const MAX_EARLY_EVENTS: usize = 256;

@@ -11,18 +11,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use aedile_clock::{SharedClock, watch};
+use aedile_control::model::lock;
+use aedile_control::status::job_health::due::last_recorded_run;
+use aedile_control::status::job_health::facts::{Event, Facts, Urgency};
+use aedile_control::status::job_health::freezes::Freeze;
+use aedile_control::{JobHealth, KnownFacts};
+use aedile_guard::backend::ClockGuard;
 use aedile_lease::Authority;
 use aedile_log::Log;
 use tokio::sync::Notify;
 
 use self::entry::{CachedFacts, Owner};
-use crate::backend::ClockGuard;
-use crate::control::job_health::JobHealth;
-use crate::control::job_health::due::last_recorded_run;
-use crate::control::job_health::facts::{Event, Facts, Urgency};
-use crate::control::job_health::freezes::Freeze;
-use crate::control::job_health::roster::KnownFacts;
-use crate::model::lock;
 
 /// The longest that a handover or the record of a run waits for the table.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);

@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::mem::take;
 use std::time::Duration;
 
+use aedile_control::model::error::chain;
+use aedile_control::status::job_health::facts::{Event, RECENT_RUNS, Urgency};
 use aedile_log::{HealthRow, HealthRows, HealthTable, LogError, RowKind, RunHistory};
 
 use super::entry::CachedFacts;
 use super::{HealthCache, MAX_FAILURES};
-use crate::control::job_health::facts::{Event, RECENT_RUNS, Urgency};
-use crate::model::error::chain;
 
 /// The time between periodic writes.
 const PERIOD: Duration = Duration::from_secs(50);

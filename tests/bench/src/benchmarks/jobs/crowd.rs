@@ -1,6 +1,6 @@
 //! What waiting jobs add to the cost of a key write and of a handover.
 
-use aedile_runtime::{JobState, Role};
+use aedile_control::{JobState, Role};
 use serde_json::json;
 
 use super::cost::{Cost, rows};

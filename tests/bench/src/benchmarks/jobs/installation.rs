@@ -3,8 +3,7 @@
 
 use std::process::Command;
 
-use aedile_runtime::control::revision_key;
-use aedile_runtime::{JobReport, Role, Status};
+use aedile_control::{JobReport, Role, Status, revision_key};
 use aedile_state::Command::PutKvIfAbsent;
 use aedile_tests_support::binary::{self, Node};
 use aedile_tests_support::operator::Operator;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use aedile_control as control;
 use aedile_ops::runs::{self, RequestedRun, RunQueue, RunState};
 use aedile_ops::{Author, Change, Deploy, Edit};
-use aedile_runtime::control;
 use aedile_state::Command;
 use aedile_tests_support::guests::modules::Module;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aedile_control::hold::{Hold, Target, holds};
 use aedile_ops::recovery::{BackupStatus, Progress, backup_status};
-use aedile_runtime::hold::{Hold, Target, holds};
 use aedile_state::Command;
 use aedile_storage::object_key;
 

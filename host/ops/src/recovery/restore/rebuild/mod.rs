@@ -4,11 +4,11 @@ mod objects;
 
 use std::collections::BTreeSet;
 
-use aedile_runtime::archive::{
+use aedile_backup::archive::{
     Chain, GENERATION_KEY, Lineage, LostRows, RestoreRecord, STALE_RESTORE, generation, is_pending,
     node_epochs, supersedes,
 };
-use aedile_runtime::{Builtin, STORE_KEY};
+use aedile_control::{Builtin, STORE_KEY};
 use aedile_state::{Mode, NodeId, Registry, Repair, State, Stream, StreamId, is_deleted};
 
 use super::changes::{Changes, States, removing_plugins};

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aedile_runtime::hold::{self, Target};
+use aedile_control::hold;
+use aedile_control::hold::Target;
 use aedile_state::{
     NodeId, ObjectId, ObjectKind, ObjectRef, Operation, Range, Ranges, StreamId, is_deleted,
 };

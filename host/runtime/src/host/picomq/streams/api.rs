@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, CallError, ErrorKind, HostError};
+use aedile_guard::backend::{Backend, BackendError};
+use aedile_guard::{Guards, Item};
+use aedile_outbound::PicomqApi;
+use aedile_outbound::picomq::{Refusal, Route};
 use aedile_state::{Mode, Registry, State, Stream};
 use reqwest::Url;
 
-use crate::backend::picomq::{PicomqApi, Refusal, Route};
-use crate::backend::{Backend, BackendError};
-use crate::guard::{Guards, Item};
 use crate::host::PluginHost;
 
 pub(super) const TIMED_OUT: &str = "timed out waiting for PicoMQ";

@@ -7,16 +7,16 @@ use std::sync::atomic::Ordering;
 
 use aedile_engine::wit::{AppendError, CallError, ErrorKind, NewRecord};
 use aedile_engine::{Fatal, Reply};
+use aedile_guard::Item;
+use aedile_guard::backend::{Backend, Effect};
+use aedile_outbound::picomq::Route;
+use aedile_outbound::picomq::append::RecordFormat;
 use aedile_state::{State, StreamId};
 use reqwest::header::HeaderValue;
 
 use super::api::{ApiSession, TIMED_OUT};
 use super::dry::DrySession;
 use super::lookup::{NamedStream, describe, is_internal};
-use crate::backend::picomq::Route;
-use crate::backend::picomq::append::RecordFormat;
-use crate::backend::{Backend, Effect};
-use crate::guard::Item;
 use crate::host::PluginHost;
 use crate::host::effects::CallFailure;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use aedile_engine::Reply;
 use aedile_engine::wit::{Answer, CallError, ErrorKind, StreamEnd};
+use aedile_guard::backend::{Backend, Effect};
+use aedile_guard::{Action, Guards, Item};
 use aedile_log::View;
+use aedile_outbound::picomq::{Refusal, Route};
 use aedile_state::{Registry, State, Stream, StreamId};
 use futures_util::future::try_join_all;
 use reqwest::Url;
 
-use crate::backend::picomq::{Refusal, Route};
-use crate::backend::{Backend, Effect};
-use crate::guard::{Action, Guards, Item};
 use crate::host::PluginHost;
 use crate::host::picomq::destructive;
 use crate::host::picomq::streams::api::{ApiSession, Stop, TIMED_OUT};

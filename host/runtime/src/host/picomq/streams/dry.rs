@@ -3,7 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use aedile_control::model::not_exercised::{DataSource, NotExercised};
 use aedile_engine::wit::{AppendError, CallError, ErrorKind, RecordPage, StreamRecord};
+use aedile_guard::Guards;
+use aedile_guard::backend::{Backend, Dry, Effect, SimulatedStream};
+use aedile_outbound::picomq::append::RecordFormat;
+use aedile_outbound::picomq::records::{Batch, fit};
 use aedile_state::{Stream, StreamId};
 use reqwest::Url;
 
@@ -11,12 +16,7 @@ use super::api::{ApiSession, TIMED_OUT};
 use super::append::{Append, Appended, Create};
 use super::lookup::{NamedStream, describe};
 use super::read::Read;
-use crate::backend::picomq::append::RecordFormat;
-use crate::backend::picomq::records::{Batch, fit};
-use crate::backend::{Backend, Dry, Effect, SimulatedStream};
-use crate::guard::Guards;
 use crate::host::effects::CallFailure;
-use crate::model::not_exercised::{DataSource, NotExercised};
 
 /// One plugin's access to records in a dry run.
 pub(super) struct DrySession<'a, B> {

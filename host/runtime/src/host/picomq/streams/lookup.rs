@@ -1,10 +1,10 @@
 //! Finds the stream of a name, and the name of a stream.
 
 use aedile_engine::wit::{CallError, ErrorKind, StreamDescription};
+use aedile_guard::backend::Backend;
+use aedile_outbound::picomq::Route;
 use aedile_state::{Description, Registry, State, Stream, StreamId};
 
-use crate::backend::Backend;
-use crate::backend::picomq::Route;
 use crate::host::PluginHost;
 use crate::host::picomq::destructive;
 

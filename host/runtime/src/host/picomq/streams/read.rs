@@ -4,15 +4,15 @@ use std::ops::Range;
 
 use aedile_engine::Reply;
 use aedile_engine::wit::{CallError, ErrorKind, RecordPage};
+use aedile_guard::Item;
+use aedile_guard::backend::Backend;
+use aedile_outbound::picomq::records::Batch;
 use aedile_state::StreamId;
 use reqwest::Url;
 
 use super::api::{ApiSession, Stop, TIMED_OUT};
 use super::dry::DrySession;
 use super::lookup::NamedStream;
-use crate::backend::Backend;
-use crate::backend::picomq::records::Batch;
-use crate::guard::Item;
 use crate::host::PluginHost;
 use crate::host::effects::CallFailure;
 

@@ -4,13 +4,13 @@ use std::sync::{Arc, OnceLock};
 
 use aedile_engine::Call;
 use aedile_engine::wit::{Answer, Trim};
+use aedile_guard::backend::Backend;
+use aedile_guard::{Action, Guards, Item, item};
 use aedile_log::View;
+use aedile_outbound::LOG_TRIM_WARNING;
+use aedile_outbound::picomq::{Refusal, Route};
 use aedile_state::{Command, Registry, Stream, StreamId, StreamState};
 
-use crate::backend::Backend;
-use crate::backend::picomq::{Refusal, Route};
-use crate::backend::services::LOG_TRIM_WARNING;
-use crate::guard::{Action, Guards, Item, item};
 use crate::host::PluginHost;
 use crate::host::picomq::destructive;
 use crate::host::picomq::streams::api::{ApiSession, Stop};

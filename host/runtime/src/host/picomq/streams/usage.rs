@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use aedile_control::model::ranges::range_sizes;
 use aedile_engine::Host as _;
 use aedile_engine::wit::{Extent, Level, ReadableStream, StreamUsage};
+use aedile_guard::backend::Backend;
 use aedile_state::{ObjectKind, ObjectRef, Range, State, StreamId};
 
-use crate::backend::Backend;
 use crate::host::PluginHost;
-use crate::model::ranges::range_sizes;
 
 /// An extent and the commit time of its object.
 type Committed = (Extent, i64);

@@ -1,0 +1,4 @@
+//! What the metadata database has lost in a failover or a restore.
+
+pub mod losses;
+pub mod lost_commits;
