@@ -41,6 +41,11 @@ pub type SharedClock = Arc<dyn Clock>;
 /// A future that completes when a clock reaches an instant.
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
+/// `delay` doubled this many times, for an exponential backoff. It saturates instead of overflowing.
+pub const fn doubled(delay: Duration, times: u32) -> Duration {
+    delay.saturating_mul(2_u32.saturating_pow(times))
+}
+
 /// Time since the machine booted, suspend included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BootInstant(Duration);

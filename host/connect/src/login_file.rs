@@ -54,8 +54,8 @@ pub(crate) fn current(url: &str) -> Option<DatabaseUrl> {
 
 fn read(path: &str) -> Result<DatabaseUrl, UrlError> {
     let bytes = read_secret_file(path.as_ref()).map_err(unusable)?;
-    let line = secret_text(&bytes).and_then(secret_line);
-    line.map_err(unusable)?.parse()
+    let text = secret_text(&bytes).map_err(unusable)?;
+    secret_line(&text).map_err(unusable)?.parse()
 }
 
 fn unusable(reason: impl Display) -> UrlError {

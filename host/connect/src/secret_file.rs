@@ -4,8 +4,9 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
+
 const MAX_BYTES: usize = 16 << 10;
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Reads enough of a file for [`secret_text`] to accept or refuse it.
 ///
@@ -27,14 +28,16 @@ pub fn read_secret_file(path: &Path) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// It is empty, too long, or not text.
-pub fn secret_text(bytes: &[u8]) -> Result<&str, String> {
-    let text = str::from_utf8(bytes).ok();
-    match text.map(|text| text.trim_start_matches(BYTE_ORDER_MARK).trim_ascii()) {
-        Some("") => Err("its value is empty".to_owned()),
-        Some(text) if bytes.len() <= MAX_BYTES && !text.contains('\0') => Ok(text),
-        _ => Err(format!(
+pub fn secret_text(bytes: &[u8]) -> Result<String, String> {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed || bytes.len() > MAX_BYTES || text.contains('\0') {
+        return Err(format!(
             "its value must be UTF-8 text of at most {MAX_BYTES} bytes"
-        )),
+        ));
+    }
+    match text.trim_ascii() {
+        "" => Err("its value is empty".to_owned()),
+        text => Ok(text.to_owned()),
     }
 }
 

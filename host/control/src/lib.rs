@@ -48,6 +48,7 @@ pub use model::report::{Outcome, PassTotals, Problem};
 pub use model::run_detail::{IdRange, RunDetail, is_run};
 pub use model::run_limits::{RunLimitError, RunLimits};
 pub use model::spec::{DEFAULT_GRANTS, JobSpec, Schedule};
+pub use model::spelling::{nearest, similar_names};
 pub use model::status::{
     Backlog, EffectiveLimits, JobReport, JobState, LastTick, LeaseStatus, NamedLease, OrphanStatus,
     Role, RolledBack, Status, StopFile, UndeleteWindow, Wanted, WantedState,

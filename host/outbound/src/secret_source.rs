@@ -98,7 +98,7 @@ impl<T: Clone> Rotating<T> {
         service: impl fmt::Display,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Result<T, String> {
-        let parsed = secret_text(&self.source.read()?).and_then(parse);
+        let parsed = secret_text(&self.source.read()?).and_then(|text| parse(&text));
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match (parsed, &*last) {
             (Ok(value), _) => Ok(last.insert(value).clone()),

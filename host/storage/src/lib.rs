@@ -94,10 +94,8 @@ pub use object_store::client::HttpClient;
 pub use options::{Credentials, StoreOptions};
 pub use outcome::{Composite, DeleteOutcome, Location, StoreReport, StoreTraits, Stored};
 pub use owner::{create_file, create_private_directory, prepare_database};
-pub use plugin_files::{ARCHIVE_PREFIX, FILES_PREFIX, OWN_PREFIX};
-pub use plugin_files::{CopySource, FileError, FileKey};
+pub use plugin_files::{ARCHIVE_PREFIX, CopySource, FILES_PREFIX, FileError, FileKey, OWN_PREFIX};
 #[cfg(feature = "simulation")]
 pub use simulation::route;
 pub use store::{Gate, Store};
-pub use uri::typo_distance;
 pub use uri::{DEFAULT_BUCKET, S3Location, StorageUri};

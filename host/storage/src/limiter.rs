@@ -19,8 +19,7 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
-
+use aedile_clock::{BootInstant, doubled};
 use rate::Rate;
 use window::Window;
 
@@ -162,8 +161,10 @@ impl AdaptiveLimiter {
         state.window.halve();
         state.rate.throttled(now, keys, again);
         state.throttles = if accepted > 0 { 0 } else { state.throttles + 1 };
-        let rest =
-            INITIAL_BACKOFF * 2_u32.pow(state.throttles.min(MAX_THROTTLES).saturating_sub(1));
+        let rest = doubled(
+            INITIAL_BACKOFF,
+            state.throttles.min(MAX_THROTTLES).saturating_sub(1),
+        );
         state.backoff_until = Some(now + rest.min(MAX_BACKOFF));
     }
 

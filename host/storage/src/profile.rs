@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use encoding_rs::UTF_8;
 use object_store::aws::AwsCredential;
 
 use crate::environment::{KEY_ID, SECRET, TOKEN, Variables, read_settings};
@@ -55,7 +56,7 @@ impl Profile {
         let mut profile = BTreeMap::new();
         for path in &self.files {
             match read_settings(path) {
-                Ok(text) => profile.extend(section(&String::from_utf8_lossy(&text), &self.name)),
+                Ok(text) => profile.extend(section(&UTF_8.decode(&text).0, &self.name)),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => unreadable(path, error),
             }
@@ -119,7 +120,7 @@ fn section(text: &str, name: &str) -> Vec<(String, String)> {
     let mut pairs = Vec::new();
     let mut inside = false;
     let mut key_indent = usize::MAX;
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         let indent = line.len() - line.trim_start().len();
         let line = without_comment(line).trim();
         if let Some((header, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {

@@ -301,7 +301,7 @@ fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
 
 /// The number of edits between what an operator has typed and a known name. `None` for a much
 /// longer text, whose distance is slow to compute and too large anyway.
-pub fn typo_distance(typed: &str, known: &str) -> Option<usize> {
+fn typo_distance(typed: &str, known: &str) -> Option<usize> {
     (typed.chars().count() <= 2 * known.len()).then(|| strsim::damerau_levenshtein(typed, known))
 }
 

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
+
 /// The size limit of a configuration, credentials or manifest file.
 const TEXT_BYTES: u64 = 16 << 20;
 
@@ -34,6 +36,13 @@ pub fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 /// # Errors
 /// As for [`read`], or the file is not UTF-8.
 pub fn read_text(path: &Path) -> io::Result<String> {
-    String::from_utf8(read(path, TEXT_BYTES)?)
-        .map_err(|_| io::Error::new(ErrorKind::InvalidData, "it is not valid UTF-8"))
+    let bytes = read(path, TEXT_BYTES)?;
+    let (text, _, is_malformed) = UTF_8.decode(&bytes);
+    if is_malformed {
+        return Err(io::Error::new(
+            ErrorKind::InvalidData,
+            "it is not valid UTF-8",
+        ));
+    }
+    Ok(text.into_owned())
 }

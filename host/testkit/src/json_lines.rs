@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use aedile_engine::wit::RecordHeader;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use encoding_rs::UTF_8;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -15,22 +16,26 @@ pub(crate) fn for_each_line<T: DeserializeOwned>(
     example: &str,
     mut add: impl FnMut(T) -> Result<(), String>,
 ) -> Result<(), String> {
-    let mut parse = |text: &[u8]| {
-        let text = str::from_utf8(text).map_err(|_| "it is not UTF-8; save the file as UTF-8")?;
-        let text = text.trim_start_matches('\u{feff}');
-        if text.trim().is_empty() {
-            return Ok(());
-        }
-        if !text.trim_start().starts_with('{') {
-            return Err(format!("expected one object such as {example}"));
-        }
-        let line = serde_json::from_str(text);
-        add(line.map_err(|error| error.to_string().replace(" at line 1 column", " at column"))?)
-    };
-    for (index, text) in file.split(|byte| *byte == b'\n').enumerate() {
-        parse(text).map_err(|reason| format!("line {}: {reason}", index + 1))?;
+    let (text, _, is_malformed) = UTF_8.decode(file);
+    for (index, line) in text.split('\n').enumerate() {
+        let added = if is_malformed && line.contains(char::REPLACEMENT_CHARACTER) {
+            Err("it is not UTF-8; save the file as UTF-8".to_owned())
+        } else if line.trim().is_empty() {
+            Ok(())
+        } else {
+            parse(line, example).and_then(&mut add)
+        };
+        added.map_err(|reason| format!("line {}: {reason}", index + 1))?;
     }
     Ok(())
+}
+
+fn parse<T: DeserializeOwned>(line: &str, example: &str) -> Result<T, String> {
+    if !line.trim_start().starts_with('{') {
+        return Err(format!("expected one object such as {example}"));
+    }
+    let parsed = serde_json::from_str(line);
+    parsed.map_err(|error| error.to_string().replace(" at line 1 column", " at column"))
 }
 
 #[derive(Deserialize)]

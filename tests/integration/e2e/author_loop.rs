@@ -87,7 +87,7 @@ async fn every_command_finds_the_same_settings_file() {
     shell.write("night_watch.toml", SETTINGS);
     let report = shell.reports(0, "test night_watch.wasm", "night-watch.toml is not used");
     assert_eq!(report["settings_file"], "night_watch.toml");
-    shell.write("night_watch.toml", b"\xff\xfe#\0");
+    shell.write("night_watch.toml", b"# caf\xe9");
     shell.reports(2, "deploy night_watch.wasm", "save it as UTF-8");
 
     // A module never takes the file of the module with the other spelling.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aedile_control as control;
 use aedile_control::{
     ClusterReport, Damaged, Heartbeat, JobHealth, JobReport, Record, RunLimits, RunningSettings,
+    similar_names,
 };
 use aedile_ops::overview::{Candidate, JobVersions, Version};
 use aedile_ops::runs::HeldRun;
@@ -209,30 +210,6 @@ fn unknown(name: &str, mut names: Vec<String>) -> Problem {
 }
 
 pub(super) fn near(name: &str, names: &[String]) -> Vec<String> {
-    // Edit distance is quadratic, so truncate names that are too long to be typos.
-    let name: String = name.chars().take(128).collect();
-    let mut near: Vec<(usize, &String)> = names
-        .iter()
-        .map(|known| (strsim::damerau_levenshtein(&name, known), known))
-        .filter(|(distance, known)| *distance <= 1 + known.len() / 3)
-        .collect();
-    near.sort();
-    near.into_iter()
-        .take(MAX_SUGGESTIONS)
-        .map(|(_, known)| known.clone())
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::near;
-
-    #[test]
-    fn the_nearest_names_come_first() {
-        let names = ["cleaner", "expiry", "scrub"].map(str::to_owned);
-        assert_eq!(near("claener", &names), ["cleaner"]);
-        assert_eq!(near("expire", &names), ["expiry"]);
-        assert!(near("something-else", &names).is_empty());
-        assert!(near(&"x".repeat(100_000), &names).is_empty());
-    }
+    let similar = similar_names(name, names.iter().map(String::as_str)).into_iter();
+    similar.take(MAX_SUGGESTIONS).map(str::to_owned).collect()
 }

@@ -1,13 +1,12 @@
 //! `aedile probe`: checks the liveness or readiness of the local node.
 
-use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use aedile_admin::Token;
+use reqwest::StatusCode;
+use reqwest::redirect::Policy;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use crate::args::Probe;
 use crate::config::Config;
@@ -17,7 +16,7 @@ use crate::{commands, output, settings};
 /// Timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum response size, in bytes.
-const MAX_RESPONSE: u64 = 64 << 10;
+const MAX_RESPONSE: usize = 64 << 10;
 
 /// Probes the node and prints the result.
 pub(crate) async fn run(config: &Config, probe: Probe) -> anyhow::Result<Exit> {
@@ -27,7 +26,8 @@ pub(crate) async fn run(config: &Config, probe: Probe) -> anyhow::Result<Exit> {
         return Err(config.invalid(settings::ADMIN, reason).into());
     };
     let address = reachable(listens);
-    let Err(reason) = check_response(&fetch(address, what, None).await?) else {
+    let (status, body) = fetch(address, what, None).await?;
+    let Err(reason) = check_response(status, &body) else {
         output::line(what);
         return Ok(Exit::Ok);
     };
@@ -42,11 +42,11 @@ pub(crate) async fn run(config: &Config, probe: Probe) -> anyhow::Result<Exit> {
 
 /// Fetches the detailed reason, which requires the token. `None` if the token is rejected.
 async fn detailed_reason(address: SocketAddr, what: &str, token: &Token) -> Option<String> {
-    let response = fetch(address, what, Some(token)).await.ok()?;
-    if response.starts_with("HTTP/1.1 401") {
+    let (status, body) = fetch(address, what, Some(token)).await.ok()?;
+    if status == StatusCode::UNAUTHORIZED {
         return None;
     }
-    check_response(&response).err()
+    check_response(status, &body).err()
 }
 
 /// Maps a wildcard listen address to loopback.
@@ -65,17 +65,20 @@ async fn fetch(
     address: SocketAddr,
     what: &str,
     token: Option<&Token>,
-) -> Result<String, Unhealthy> {
-    let mut request = format!("GET /{what}z HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
-    if let Some(token) = token {
-        request += &format!("Authorization: Bearer {}\r\n", token.expose());
-    }
-    request += "\r\n";
-    let asked = exchange(address, &request);
+) -> Result<(StatusCode, Vec<u8>), Unhealthy> {
+    let asked = exchange(format!("http://{address}/{what}z"), token);
     match commands::clock().timeout(TIMEOUT, asked).await {
-        Ok(response) => response.map_err(|error| {
-            Unhealthy(format!("cannot reach a node at http://{address}: {error}"))
-        }),
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) if error.is_connect() => {
+            let error = anyhow::Error::new(error);
+            let cause = error.root_cause();
+            Err(Unhealthy(format!(
+                "cannot reach a node at http://{address}: {cause}"
+            )))
+        }
+        Ok(Err(_)) => Err(Unhealthy(format!(
+            "not {what}: the response is not from an Aedile node"
+        ))),
         Err(_) => Err(Unhealthy(format!(
             "the node at http://{address} did not respond within {} s",
             TIMEOUT.as_secs()
@@ -83,25 +86,34 @@ async fn fetch(
     }
 }
 
-async fn exchange(address: SocketAddr, request: &str) -> io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    stream.take(MAX_RESPONSE).read_to_end(&mut response).await?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
+async fn exchange(url: String, token: Option<&Token>) -> reqwest::Result<(StatusCode, Vec<u8>)> {
+    aedile_tls::install_provider();
+    // The token must go only to the node, and a container may have no CA certificates.
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .redirect(Policy::none())
+        .tls_certs_only([])
+        .build()?;
+    let mut request = client.get(url);
+    if let Some(token) = token {
+        request = request.bearer_auth(token.expose());
+    }
+    let mut response = request.send().await?;
+    let mut body = Vec::new();
+    while body.len() < MAX_RESPONSE
+        && let Some(chunk) = response.chunk().await?
+    {
+        body.extend_from_slice(&chunk);
+    }
+    Ok((response.status(), body))
 }
 
 /// Returns the reason if a response reports a failure.
-fn check_response(response: &str) -> Result<(), String> {
-    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((response, ""));
-    let status = head.lines().next().unwrap_or_default();
-    let Some(("HTTP/1.1", status)) = status.split_once(' ') else {
-        return Err("the response is not from an Aedile node".to_owned());
-    };
-    if status.starts_with("200") {
+fn check_response(status: StatusCode, body: &[u8]) -> Result<(), String> {
+    if status == StatusCode::OK {
         return Ok(());
     }
-    let body: Value = serde_json::from_str(body).unwrap_or_default();
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let checks = body["checks"].as_array().into_iter().flatten();
     let failed: Vec<&Value> = checks.filter(|check| check["ok"] == false).collect();
     let redacted = failed.iter().any(|check| check["reason"].is_null());
@@ -127,6 +139,9 @@ fn check_response(response: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
     use super::*;
 
     #[test]
@@ -143,24 +158,39 @@ mod tests {
 
     #[test]
     fn a_failed_probe_names_the_failed_checks() {
-        assert_eq!(check_response("HTTP/1.1 200 OK\r\n\r\n{}"), Ok(()));
-        let response = "HTTP/1.1 503 Service Unavailable\r\na: b\r\n\r\n{\"checks\": [\
+        assert_eq!(check_response(StatusCode::OK, b"{}"), Ok(()));
+        let unavailable = StatusCode::SERVICE_UNAVAILABLE;
+        let body = "{\"checks\": [\
                       {\"name\": \"log\", \"ok\": true}, \
                       {\"name\": \"storage\", \"ok\": false, \"reason\": \"denied\"}, \
                       {\"name\": \"lease\", \"ok\": false, \"reason\": \"dead\"}]}";
         let text = "storage: denied; lease: dead".to_owned();
-        assert_eq!(check_response(response), Err(text));
-        let silent = response.replace("\"dead\"", "null");
-        let text = check_response(&silent).expect_err("it is not ready");
+        assert_eq!(check_response(unavailable, body.as_bytes()), Err(text));
+        let silent = body.replace("\"dead\"", "null");
+        let text = check_response(unavailable, silent.as_bytes()).expect_err("it is not ready");
         assert!(
             text.contains("lease; details require the admin token"),
             "{text}"
         );
         let text = "HTTP 404 Not Found".to_owned();
-        assert_eq!(check_response("HTTP/1.1 404 Not Found\r\n\r\nx"), Err(text));
+        assert_eq!(check_response(StatusCode::NOT_FOUND, b"x"), Err(text));
+    }
+
+    #[tokio::test]
+    async fn another_protocol_is_not_taken_for_a_node() {
         for foreign in ["", "SSH-2.0-OpenSSH_9.2\r\n", "HTTP/1.1"] {
-            let text = "the response is not from an Aedile node".to_owned();
-            assert_eq!(check_response(foreign), Err(text));
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let address = listener.local_addr().expect("an address");
+            let serve = async {
+                let (mut stream, _) = listener.accept().await.expect("the probe");
+                stream.write_all(foreign.as_bytes()).await.expect("sent");
+            };
+            let (fetched, ()) = tokio::join!(fetch(address, "live", None), serve);
+            let Unhealthy(text) = fetched.expect_err(foreign);
+            assert!(
+                text.ends_with("the response is not from an Aedile node"),
+                "{text}"
+            );
         }
     }
 }

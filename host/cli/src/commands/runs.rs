@@ -6,14 +6,14 @@ use std::time::Duration;
 use aedile_control::model::activity;
 use aedile_control::model::activity::{LogLine, Running};
 use aedile_control::model::runs::{Choice, Run};
-use aedile_control::{Items, Reclaimed, RunDetail, RunTrigger};
+use aedile_control::{Items, Reclaimed, RunDetail, RunTrigger, nearest};
 use aedile_log::{LogError, Reader, RunHistory, RunRecord};
 use aedile_ops::runs::{RunSearch, known_jobs};
 use aedile_ops::{Listing, Subject};
 use serde_json::{Value, json};
 
 use crate::commands::{self, LISTED};
-use crate::config::{Config, nearest};
+use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};
@@ -102,7 +102,7 @@ fn check_name(plugin: &str, names: &BTreeSet<String>) -> Result<(), aedile_ops::
     if known.contains(&plugin) {
         return Ok(());
     }
-    match nearest(plugin, known.into_iter()) {
+    match nearest(plugin, known) {
         Some(meant) => Err(aedile_ops::Error::Invalid(format!(
             "no job `{}` has run; did you mean `{meant}`?",
             plugin.escape_debug()

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use aedile_control::{JobSpec, module_of};
-use aedile_storage::typo_distance;
+use aedile_control::{JobSpec, module_of, nearest};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -276,19 +275,6 @@ fn plain_value(value: &DeValue<'_>) -> toml::Value {
         ),
         DeValue::Table(table) => toml::Value::Table(plain(table)),
     }
-}
-
-/// The known name that resembles `name`, if one does.
-pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let lower = name.to_lowercase().replace('_', "-");
-    known
-        .filter_map(|known| {
-            let plain = known.to_lowercase().replace('_', "-");
-            Some((typo_distance(&lower, &plain)?, known))
-        })
-        .min()
-        .filter(|(distance, known)| *distance <= (known.len() / 3).max(1))
-        .map(|(_, known)| known)
 }
 
 /// A file's text and where it came from.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use aedile_storage::{create_file, create_private_directory};
 
-use super::{Config, ConfigError, Source, file, misspelt_variables};
+use super::{Config, ConfigError, Source, misspelt_variables};
 use crate::output::shell::quoted;
 use crate::settings::{self, Setting};
 
@@ -21,7 +21,7 @@ fn misspelt_picomq_location() -> Option<(String, String)> {
     let mut unknown =
         names.filter(|name| name.starts_with("PICO") && !PICOMQ_LOCATIONS.contains(&name.as_str()));
     unknown.find_map(|name| {
-        file::nearest(&name, PICOMQ_LOCATIONS.into_iter()).map(|meant| (name, meant.to_owned()))
+        aedile_control::nearest(&name, PICOMQ_LOCATIONS).map(|meant| (name, meant.to_owned()))
     })
 }
 

@@ -28,7 +28,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 pub(crate) use admin::Admin;
-use aedile_control::{Builtin, JobSpec, Quotas};
+use aedile_control::{Builtin, JobSpec, Quotas, nearest};
 use aedile_engine::value;
 use aedile_lease::LeaseOptions;
 use aedile_log::MetaUrl;
@@ -37,7 +37,6 @@ use aedile_storage::{StorageUri, StoreOptions};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 pub(crate) use error::ConfigError;
-pub(crate) use file::nearest;
 pub(crate) use machine::FOLDER_VARIABLE;
 use machine::{ServiceFiles, Variables};
 pub(crate) use source::Source;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use aedile_control::RuntimeError;
+use aedile_control::{RuntimeError, nearest};
 use aedile_outbound::{DatabaseEntry, check_secret_name};
 
-use super::{ConfigError, Source, databases, named_secrets, nearest};
+use super::{ConfigError, Source, databases, named_secrets};
 
 /// The key that lists the plugins which may use an entry.
 pub(super) const PLUGINS: &str = "plugins";
@@ -73,7 +73,7 @@ impl Section {
         }
         let words = variable.to_lowercase().replace('_', "-");
         let (section, rest) = words.strip_prefix("aedile-")?.split_once('-')?;
-        nearest(section, [self.name()].into_iter())?;
+        nearest(section, [self.name()])?;
         let splits = rest
             .match_indices('-')
             .map(|(at, _)| (&rest[..at], &rest[at + 1..]));

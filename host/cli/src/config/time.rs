@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, NaiveDateTime};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 
 use super::{Config, ConfigError};
 use crate::settings::Setting;
@@ -26,22 +28,20 @@ fn normalized(text: &str) -> String {
 }
 
 fn with_offset(text: &str) -> Option<i64> {
-    let text = normalized(text);
-    let parse = |format: &&str| DateTime::parse_from_str(&text, &format!("{format} %#z")).ok();
-    FORMATS
-        .iter()
-        .find_map(parse)
-        .map(|time| time.timestamp_millis())
+    let text = normalized(text)
+        .replace(" Z", "Z")
+        .replace(" +", "+")
+        .replace(" -", "-");
+    Some(text.parse::<Timestamp>().ok()?.as_millisecond())
 }
 
 /// Reads the time as UTC.
 fn without_offset(text: &str) -> Option<i64> {
     let text = normalized(text);
-    let parse = |format: &&str| NaiveDateTime::parse_from_str(&text, format).ok();
-    FORMATS
+    let time = FORMATS
         .iter()
-        .find_map(parse)
-        .map(|time| time.and_utc().timestamp_millis())
+        .find_map(|format| DateTime::strptime(format, &text).ok())?;
+    Some(TimeZone::UTC.to_timestamp(time).ok()?.as_millisecond())
 }
 
 impl Config {

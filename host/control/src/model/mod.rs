@@ -28,6 +28,7 @@ pub mod schedule;
 #[cfg(feature = "openapi")]
 pub(crate) mod schema;
 pub(crate) mod spec;
+pub(crate) mod spelling;
 pub mod status;
 pub(crate) mod stop_progress;
 pub mod store_record;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aedile_clock::doubled;
 use aedile_supply::Trust;
 
 use crate::model::error::RuntimeError;
@@ -54,12 +55,10 @@ impl Default for Retries {
 impl Retries {
     /// The delay after `before` earlier failures; `None` once the schedule is exhausted.
     pub fn wait(&self, before: u32) -> Option<Duration> {
-        let doubled = |times: u32| {
-            let factor = 1_u32.checked_shl(times).unwrap_or(u32::MAX);
-            self.first.saturating_mul(factor).min(self.longest)
-        };
-        let last = before.checked_sub(1).map(doubled);
-        (last != Some(self.longest)).then(|| doubled(before))
+        if before > 0 && doubled(self.first, before - 1) >= self.longest {
+            return None;
+        }
+        Some(doubled(self.first, before).min(self.longest))
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use aedile_clock::doubled;
+
 use crate::model::entropy::Entropy;
 
 /// Delay after the first failure. It doubles with each further failure.
@@ -108,10 +110,8 @@ impl CircuitBreaker {
     ) -> Duration {
         self.failures = self.failures.saturating_add(1);
         self.error = Some(error);
-        let doublings = (self.failures - self.earlier_failures)
-            .saturating_sub(1)
-            .min(16);
-        let backoff = entropy.spread((FIRST_BACKOFF * (1 << doublings)).min(LONGEST_BACKOFF));
+        let doublings = (self.failures - self.earlier_failures).saturating_sub(1);
+        let backoff = entropy.spread(doubled(FIRST_BACKOFF, doublings).min(LONGEST_BACKOFF));
         // A requested retry, for example because the store is throttling, is not the
         // plugin's fault and never leads to quarantine.
         if let Failure::Retry(after) = failure {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, Mutant, mutant};
+use aedile_clock::{BootInstant, Mutant, doubled, mutant};
 
 use super::state::{DatabaseFault, InFlight, LostTerm, Role, State};
 use super::{Action, Request, Standing};
@@ -172,8 +172,8 @@ impl State {
     /// Backs off exponentially. The cap of a tenth of the TTL bounds what a dead connection
     /// costs beyond its timeout.
     pub(super) fn back_off(&mut self, now: BootInstant) {
-        let doubled = BACKOFF * (1 << self.failures.saturating_sub(1).min(10));
-        let wait = doubled.min(self.rules.ttl / 10);
+        let wait =
+            doubled(BACKOFF, self.failures.saturating_sub(1).min(10)).min(self.rules.ttl / 10);
         self.next_at = now + wait / 2 + self.jitter(wait / 2);
         // A failure usually hits all nodes at once.
         self.in_lockstep = true;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use encoding_rs::UTF_8;
 use serde_json::Value;
 use toml::Spanned;
 use toml::de::DeValue;
 
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 /// Later keys and items get the line of their table or list. A job has at most this many statements.
 const MAX_CHILDREN: usize = 1000;
 /// How much of a message is searched for a key.
@@ -15,40 +15,14 @@ const SEARCHED_BYTES: usize = 1024;
 /// The file's text with plain line feeds, so that its jobs are the same on every system. An error
 /// has a line and a reason.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, (usize, &'static str)> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => utf8(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes)),
-    };
-    let unify = |text: &str| text.replace("\r\n", "\n").replace('\r', "\n");
-    // UTF-16 without a byte order mark can be valid UTF-8, but is full of NULs.
-    let valid = match text {
-        Ok(text) if !text.contains('\0') => return Ok(unify(&text)),
-        Ok(text) | Err(text) => unify(text.split('\0').next().unwrap_or_default()),
-    };
-    let line = LineIndex::new(&valid).line(valid.len());
-    Err((line, "this is not UTF-8 text; save the file as UTF-8"))
-}
-
-/// An error has the text before the fault.
-fn utf8(bytes: &[u8]) -> Result<String, String> {
-    match str::from_utf8(bytes) {
-        Ok(text) => Ok(text.to_owned()),
-        Err(error) => Err(String::from_utf8_lossy(&bytes[..error.valid_up_to()]).into_owned()),
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    if is_malformed {
+        let fault = text.find(char::REPLACEMENT_CHARACTER).unwrap_or(0);
+        let line = LineIndex::new(&text).line(fault);
+        return Err((line, "this is not UTF-8 text; save the file as UTF-8"));
     }
-}
-
-/// An error has the text before the fault.
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let mut text = String::new();
-    for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        match decoded {
-            Ok(character) => text.push(character),
-            Err(_) => return Err(text),
-        }
-    }
-    if rest.is_empty() { Ok(text) } else { Err(text) }
+    Ok(text)
 }
 
 /// The offsets of a text's line feeds.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use encoding_rs::UTF_8;
+
 use super::{SecretValue, check_secret_name};
 
 /// The values of `plugin test --test-secrets`, for code that cannot work with a stand-in.
@@ -14,8 +16,11 @@ impl TestSecrets {
     /// # Errors
     /// The file has another shape, or a name is malformed. The error quotes nothing.
     pub fn parse(file: &[u8]) -> Result<Self, String> {
-        let json = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
-        let values: BTreeMap<String, String> = serde_json::from_slice(json)
+        let (json, _, is_malformed) = UTF_8.decode(file);
+        if is_malformed {
+            return Err("it is not UTF-8; save the file as UTF-8".to_owned());
+        }
+        let values: BTreeMap<String, String> = serde_json::from_str(&json)
             .map_err(|error| format!("line {}: expected a JSON object of strings", error.line()))?;
         let mut secrets = Self::default();
         for (name, value) in values {

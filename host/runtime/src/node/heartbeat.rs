@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::BootInstant;
+use aedile_clock::{BootInstant, doubled};
 use aedile_control as control;
 use aedile_control::model::activity::Activity;
 use aedile_control::model::error::chain;
@@ -291,7 +291,7 @@ pub(super) fn compose(context: &NodeContext, status: Status) -> Heartbeat {
 fn due_after(failures: u32, heartbeat: Duration) -> Duration {
     match failures {
         0 => heartbeat,
-        failures => (MIN_INTERVAL * (1 << failures.min(16).saturating_sub(1))).min(heartbeat),
+        failures => doubled(MIN_INTERVAL, failures - 1).min(heartbeat),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use aedile_control::{RunDetail, RunTrigger, awaits_approval, retry_advice};
 use aedile_guard::backend::Backend as _;
-use chrono::DateTime;
+use jiff::Timestamp;
 
 use super::open_run::OpenRun;
 use super::policy::Due;
@@ -59,8 +59,8 @@ pub(super) async fn give_up(
 /// What to add if one entry stands for several cron times.
 fn covered_times(schedule: &RecordedSchedule, loaded: &LoadedJob) -> Option<String> {
     let (first, last) = schedule.covered_times(loaded)?;
-    let first = DateTime::from_timestamp_millis(first.0)?;
-    let last = DateTime::from_timestamp_millis(last.0)?;
+    let first = Timestamp::from_millisecond(first.0).ok()?;
+    let last = Timestamp::from_millisecond(last.0).ok()?;
     Some(format!(
         " (this entry stands for all cron times from {first} to {last})"
     ))

@@ -17,7 +17,7 @@ pub(super) mod request_attempts;
 
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, Mutant, mutant};
+use aedile_clock::{BootInstant, Mutant, doubled, mutant};
 
 use super::status::{TickStatus, Work};
 
@@ -420,7 +420,7 @@ impl Policy {
 fn pause(status: TickStatus, stalls: u32) -> Duration {
     match status {
         TickStatus::More(Work::Reported | Work::None) => {
-            CONTINUATION_PAUSE * (1 << stalls.min(MAX_PAUSE_DOUBLINGS))
+            doubled(CONTINUATION_PAUSE, stalls.min(MAX_PAUSE_DOUBLINGS))
         }
         _ => Duration::ZERO,
     }

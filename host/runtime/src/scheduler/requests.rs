@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, mutant};
+use aedile_clock::{BootInstant, Mutant, SharedClock, UnixMillis, doubled, mutant};
 use aedile_control as control;
 use aedile_control::model::elapsed;
 use aedile_control::model::run_id::RunIdentity;
@@ -387,7 +387,10 @@ impl Requests {
             }
             Settlement::Retry(after) => self.retry(loaded, after).await,
             Settlement::Postpone => {
-                let delay = RETRY_DELAY * (1 << (self.not_started - 1).min(MAX_OUTAGE_DOUBLINGS));
+                let delay = doubled(
+                    RETRY_DELAY,
+                    (self.not_started - 1).min(MAX_OUTAGE_DOUBLINGS),
+                );
                 let retry_at = self.now().await.0 + delay.as_millis() as i64;
                 for request in &mut self.serving {
                     request.progress.retry_at = Some(retry_at);

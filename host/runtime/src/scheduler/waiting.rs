@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aedile_app_db::Turn;
-use aedile_clock::BootInstant;
+use aedile_clock::{BootInstant, doubled};
 use aedile_control::model::wait::{Wait, WaitCause};
 
 /// The delay before a tick is repeated. It doubles up to the second value.
@@ -36,7 +36,7 @@ impl Waiting {
         let turn = turn.filter(|_| wait.cause == WaitCause::Connection);
         let delay = match turn {
             Some(_) => QUEUE_LIMIT,
-            None => (FIRST_DELAY.saturating_mul(2_u32.saturating_pow(repeats))).min(MAX_DELAY),
+            None => doubled(FIRST_DELAY, repeats).min(MAX_DELAY),
         };
         Self {
             wait,

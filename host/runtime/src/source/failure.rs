@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use aedile_clock::doubled;
 use aedile_control::model::error::chain;
 use aedile_control::model::tick::describe;
 use aedile_engine::{LimitName, LoadError, TickEnd};
@@ -12,7 +13,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// The delay after a failed load that follows `before` others.
 pub(super) fn backoff(before: u32) -> Duration {
-    (FIRST_BACKOFF * (1 << before.min(16))).min(MAX_BACKOFF)
+    doubled(FIRST_BACKOFF, before).min(MAX_BACKOFF)
 }
 
 /// The step of a load that failed.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use aedile_control::model::millis;
 use aedile_control::model::schedule::check_interval;
 use aedile_control::{
-    JobSpec, LimitChanges, RunLimits, Schedule, check_cron, check_lease, check_prefix, cron_warning,
+    JobSpec, LimitChanges, RunLimits, Schedule, check_cron, check_lease, check_prefix,
+    cron_warning, nearest,
 };
 use aedile_engine::{Limits, value};
-use aedile_storage::typo_distance;
 use toml::{Table, Value};
 
 /// An error in a settings file.
@@ -250,20 +250,11 @@ pub fn check_keys(table: &Table, place: &str, keys: &[&str]) -> Result<(), Setti
         if !keys.contains(&key.as_str()) {
             return Err(SettingsError::UnknownKey {
                 key: format!("{place}{key}"),
-                suggestion: nearest(key, keys).map(|near| format!("{place}{near}")),
+                suggestion: nearest(key, keys.iter().copied()).map(|near| format!("{place}{near}")),
             });
         }
     }
     Ok(())
-}
-
-fn nearest<'a>(key: &str, keys: &[&'a str]) -> Option<&'a str> {
-    let plain = key.replace('_', "-");
-    keys.iter()
-        .filter_map(|&known| Some((typo_distance(&plain, known)?, known)))
-        .filter(|&(distance, known)| distance <= 1 + known.len() / 3)
-        .min()
-        .map(|(_, known)| known)
 }
 
 fn invalid(key: &str, reason: &str) -> SettingsError {

@@ -4,6 +4,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use aedile_control::{JobSpec, RunLimits};
+use encoding_rs::UTF_8;
 
 use super::settings::parse_with_defaults;
 
@@ -75,12 +76,11 @@ impl SettingsFile {
             let reason = format!("the settings file is too large; the limit is {MAX_BYTES} bytes");
             return Err(invalid(reason));
         }
-        let text = String::from_utf8(bytes).ok();
-        // UTF-16 without a byte order mark can be valid UTF-8, but is full of NULs.
-        let Some(text) = text.filter(|text| !text.contains('\0')) else {
+        let (text, _, is_malformed) = UTF_8.decode(&bytes);
+        if is_malformed {
             let reason = "the file is not UTF-8 text, which TOML requires; save it as UTF-8";
             return Err(invalid(reason.to_owned()));
-        };
+        }
         parse_with_defaults(&text, defaults).map_err(|error| invalid(error.to_string()))
     }
 

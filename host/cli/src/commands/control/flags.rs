@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use aedile_ops::{Author, Error, Grants, Settings};
+use encoding_rs::UTF_8;
 use serde_json::{Map, Value};
 
 use super::{input, refused};
@@ -101,18 +102,22 @@ pub(crate) fn plugin_settings(config: &Config) -> anyhow::Result<Settings> {
 
 /// Parses inline JSON, or the contents of a file or standard input.
 fn plugin_config(argument: &str) -> Result<Map<String, Value>, String> {
-    let mut json = String::new();
+    let mut bytes = Vec::new();
     if argument.trim_start().starts_with('{') {
-        json.push_str(argument);
+        bytes.extend(argument.bytes());
     } else {
         input::open(Path::new(argument))
-            .and_then(|file| file.take(MAX_CONFIG_BYTES + 1).read_to_string(&mut json))
+            .and_then(|file| file.take(MAX_CONFIG_BYTES + 1).read_to_end(&mut bytes))
             .map_err(|error| {
                 format!("`{argument}` is neither a JSON object nor a readable file ({error})")
             })?;
     }
-    if json.len() as u64 > MAX_CONFIG_BYTES {
+    if bytes.len() as u64 > MAX_CONFIG_BYTES {
         return Err(format!("the value is larger than {MAX_CONFIG_BYTES} bytes"));
+    }
+    let (json, _, is_malformed) = UTF_8.decode(&bytes);
+    if is_malformed {
+        return Err(format!("`{argument}` is not UTF-8; save the file as UTF-8"));
     }
     match serde_json::from_str(&json) {
         Ok(Value::Object(values)) => Ok(values),

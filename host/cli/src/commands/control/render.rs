@@ -11,7 +11,6 @@ use aedile_ops::rollout::{NodeProgress, Progress, Rollout, Verdict};
 use aedile_ops::runs::HeldRun;
 use aedile_ops::{Conflict, Listing, Outcome, Report, Subject, format};
 use aedile_runtime::Plan;
-use chrono::Datelike as _;
 use serde_json::{Value, json};
 
 use super::{changes, diff};
@@ -196,8 +195,8 @@ fn first_tick(plan: &Plan, listing: &Listing) -> String {
 pub(super) fn run_time(cron: &str, run: UnixMillis) -> String {
     let utc = format::time(run.0);
     match (cron_local_time(cron, run), cron_zone(cron)) {
-        (Some(local), Some(_)) => format!("{} {} local = {utc}", local.weekday(), local.time()),
-        (Some(local), None) => format!("{} {utc}", local.weekday()),
+        (Some(local), Some(_)) => format!("{} local = {utc}", local.strftime("%a %H:%M:%S")),
+        (Some(local), None) => format!("{} {utc}", local.strftime("%a")),
         (None, _) => utc,
     }
 }

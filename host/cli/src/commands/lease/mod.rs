@@ -4,7 +4,7 @@ mod freeze;
 mod history;
 mod step_down;
 
-use aedile_control::{LeaseStatus, TermStatus};
+use aedile_control::{LeaseStatus, TermStatus, nearest};
 use aedile_log::Reader;
 use aedile_ops::Error;
 use aedile_ops::controls::find_lease;
@@ -15,7 +15,7 @@ pub(crate) use step_down::step_down;
 
 use crate::commands::control::refused;
 use crate::commands::{self, SHARED_LEASE};
-use crate::config::{Config, nearest};
+use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
 use crate::output::table::{Align, Table};

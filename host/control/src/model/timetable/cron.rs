@@ -2,8 +2,12 @@
 
 use aedile_clock::UnixMillis;
 use aedile_engine::value;
-use chrono::{DateTime, NaiveDateTime, TimeDelta};
+use croner::parser::{CronParser, Seconds, Year};
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 
+use super::fields::Fields;
 use super::zones::Zone;
 
 /// A cron expression and its time zone.
@@ -51,18 +55,13 @@ impl Cron {
                 text.replace('$', "L").escape_debug()
             ));
         }
-        let pattern = if text.eq_ignore_ascii_case("@midnight") {
-            "@daily"
-        } else {
-            text
-        };
         // An empty item matches nothing, and the search for its time would go
         // through every day up to the year 5000.
         let mut items = text.split_whitespace().flat_map(|field| field.split(','));
         if items.any(str::is_empty) {
             return Err(wrong("a list has an empty item".to_owned()));
         }
-        let parsed = parse_fields(pattern).map_err(|error| match backward_range(pattern) {
+        let parsed = parse_fields(text).map_err(|error| match backward_range(text) {
             Some(range) => format!(
                 "`{}` is not a valid cron expression; the range `{range}` runs backwards, so write \
                  it as two, as in `22-23,0-2` or `FRI-SAT,SUN-MON`",
@@ -121,13 +120,18 @@ impl Cron {
     fn repetition_after(&self, time: UnixMillis) -> Option<UnixMillis> {
         const SOON_MS: i64 = 3 * 3_600_000;
         let hour = self.text.split_whitespace().nth_back(3);
-        hour.map_or(self.text.eq_ignore_ascii_case("@hourly"), |hour| {
-            hour.starts_with('*')
-        })
-        .then_some(())?;
+        let has_every_hour = match hour {
+            Some(hour) => hour.starts_with('*'),
+            None => self.text.eq_ignore_ascii_case("@hourly"),
+        };
+        if !has_every_hour {
+            return None;
+        }
         let offset = self.offset_at(UnixMillis(time.0.checked_add(SOON_MS)?));
         let local = self.match_after(local_time(time, offset)?)?;
-        let next = UnixMillis(local.and_utc().timestamp_millis() - i64::from(offset) * 1000);
+        let next = UnixMillis(
+            TimeZone::UTC.to_timestamp(local).ok()?.as_millisecond() - i64::from(offset) * 1000,
+        );
         (self.offset_at(next) == offset).then_some(next)
     }
 
@@ -137,7 +141,7 @@ impl Cron {
         loop {
             local = self.match_after(local)?;
             let next = (0..=MINUTES_PER_DAY).find_map(|minutes| {
-                let local = local.checked_add_signed(TimeDelta::minutes(minutes))?;
+                let local = local.checked_add(SignedDuration::from_mins(minutes)).ok()?;
                 self.zone.earliest(local)
             })?;
             if next > time {
@@ -147,16 +151,16 @@ impl Cron {
     }
 
     /// The next local time that the fields match, whether or not it exists in the zone.
-    fn match_after(&self, local: NaiveDateTime) -> Option<NaiveDateTime> {
-        let next = self.parsed.find_next_occurrence(&local.and_utc(), false);
-        Some(next.ok()?.naive_utc())
+    fn match_after(&self, local: DateTime) -> Option<DateTime> {
+        self.parsed.find_next_occurrence(&local, false).ok()
     }
 }
 
 /// What a clock that is `offset` seconds ahead of UTC shows at `time`.
-fn local_time(time: UnixMillis, offset: i32) -> Option<NaiveDateTime> {
-    let utc = DateTime::from_timestamp_millis(time.0)?.naive_utc();
-    utc.checked_add_signed(TimeDelta::seconds(offset.into()))
+fn local_time(time: UnixMillis, offset: i32) -> Option<DateTime> {
+    let utc = TimeZone::UTC.to_datetime(Timestamp::from_millisecond(time.0).ok()?);
+    utc.checked_add(SignedDuration::from_secs(offset.into()))
+        .ok()
 }
 
 /// How an operator asks for an interval.
@@ -186,7 +190,7 @@ pub fn cron_zone(text: &str) -> Option<&'static str> {
 }
 
 /// The date and time of day at `time` in the zone of a cron expression.
-pub fn cron_local_time(text: &str, time: UnixMillis) -> Option<NaiveDateTime> {
+pub fn cron_local_time(text: &str, time: UnixMillis) -> Option<DateTime> {
     let (zone, _) = split_zone(text).ok()?;
     local_time(time, zone.offset_at(time))
 }
@@ -219,7 +223,15 @@ pub fn check_cron(text: &str) -> Result<(), String> {
 }
 
 fn parse_fields(pattern: &str) -> Result<croner::Cron, croner::errors::CronError> {
-    croner::Cron::new(pattern).with_seconds_optional().parse()
+    let parser = CronParser::builder()
+        .seconds(Seconds::Optional)
+        .year(Year::Disallowed)
+        .sloppy_ranges(true)
+        .build();
+    match Fields::split(pattern) {
+        Some(fields) => parser.parse(&fields.plain()),
+        None => parser.parse(pattern),
+    }
 }
 
 /// The range of an invalid pattern that would be valid in the other direction.
@@ -269,13 +281,36 @@ mod tests {
         }
     }
 
+    /// Release 0.1.5 gives these times too, except that its `W` could leave the month.
+    #[test]
+    fn stored_schedules_keep_their_days() {
+        for (text, expected) in [
+            ("0 0 * * 1/2", ["12-04", "12-06", "12-07"]),
+            ("0 0 * * MON/2", ["12-04", "12-06", "12-07"]),
+            ("0 0 * * FRI-SUN", ["12-04", "12-05", "12-06"]),
+            ("0 0 +5 * +1", ["12-05", "12-07", "12-14"]),
+            ("0 0 ? ? WED,L", ["12-09", "12-16", "12-23"]),
+            ("0 0 1W 5 *", ["05-03", "05-01", "05-01"]),
+        ] {
+            let runs = next_cron_runs(text, NOW, 3).into_iter();
+            let days = runs.map(|run| {
+                cron_local_time(text, run)
+                    .unwrap()
+                    .strftime("%m-%d")
+                    .to_string()
+            });
+            assert_eq!(Vec::from_iter(days), expected, "{text}");
+        }
+    }
+
     #[test]
     fn a_daily_job_runs_once_when_the_clocks_change() {
         let at = |time: &str| {
             UnixMillis(
-                DateTime::parse_from_rfc3339(&format!("2027-{time}:00Z"))
+                format!("2027-{time}:00Z")
+                    .parse::<Timestamp>()
                     .unwrap()
-                    .timestamp_millis(),
+                    .as_millisecond(),
             )
         };
         for (now, expected) in [
@@ -293,9 +328,7 @@ mod tests {
     #[test]
     fn wildcard_hour_runs_through_both_changes() {
         for night in ["2027-03-27T22:00:00Z", "2027-10-30T22:00:00Z"] {
-            let start = DateTime::parse_from_rfc3339(night)
-                .unwrap()
-                .timestamp_millis();
+            let start = night.parse::<Timestamp>().unwrap().as_millisecond();
             for (cron, minutes) in [("*/20 * * * *", 20), ("0 0 * * * *", 60), ("@hourly", 60)] {
                 let expected = (1..=24).map(|n| UnixMillis(start + n * minutes * 60_000));
                 let runs =

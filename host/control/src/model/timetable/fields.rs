@@ -65,7 +65,7 @@ impl Field {
         self.names().any(|(name, _)| text.contains(name))
     }
 
-    /// `text` with this field's names as the numbers that the parser makes of them.
+    /// `text` with this field's names as numbers.
     pub(super) fn with_numbers(self, text: &str) -> String {
         let text = match self {
             Self::Weekday => text.replace("-SUN", "-7"),
@@ -74,6 +74,16 @@ impl Field {
         self.names().fold(text, |text, (name, number)| {
             text.replace(name, &number.to_string())
         })
+    }
+
+    fn plain_item(self, item: &str) -> String {
+        let item = item.replace('+', "");
+        match (self, item.split_once('/')) {
+            (Self::Weekday, Some((first, step))) if first.parse::<u8>().is_ok() => {
+                format!("{first}-7/{step}")
+            }
+            _ => item,
+        }
     }
 
     fn names(self) -> impl Iterator<Item = (&'static str, usize)> {
@@ -140,6 +150,25 @@ impl Fields {
             fields.insert(0, String::new());
         }
         fields.try_into().ok().map(Self)
+    }
+
+    /// The expression in the plain syntax that `croner` reads. A stored schedule may also have `?` or a
+    /// `+` in any field, and its weekdays `N/STEP` reach to Sunday as 7. A weekday `L` matches no day.
+    pub(super) fn plain(&self) -> String {
+        let mut plain = self.clone();
+        for field in Field::ALL {
+            let text = field.with_numbers(&self[field]).replace('?', "*");
+            let items = text.split(',').map(|item| field.plain_item(item));
+            plain[field] = Vec::from_iter(items).join(",");
+        }
+        let weekdays = plain[Field::Weekday].split(',').filter(|item| *item != "L");
+        let weekdays = Vec::from_iter(weekdays).join(",");
+        if !weekdays.is_empty() {
+            plain[Field::Weekday] = weekdays;
+        } else if !self.is_wildcard(Field::Day) {
+            plain[Field::Weekday] = "*".to_owned();
+        }
+        plain.to_string()
     }
 
     pub(super) fn is_wildcard(&self, field: Field) -> bool {

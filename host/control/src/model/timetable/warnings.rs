@@ -346,7 +346,7 @@ mod tests {
             assert_eq!(cron_warning(meant), None);
             let run = cron_local_time(meant, next_cron_runs(meant, NOW, 2)[1]).unwrap();
             assert_eq!(
-                run.to_string(),
+                run.strftime("%Y-%m-%d %H:%M:%S").to_string(),
                 format!("2027-{second_run}:00:00"),
                 "{text}"
             );

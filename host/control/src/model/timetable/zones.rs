@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use aedile_clock::UnixMillis;
-use chrono::NaiveDateTime;
 use jiff::Timestamp;
+use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 const SYSTEM_DIRECTORY: &str = "/usr/share/zoneinfo";
@@ -64,9 +64,7 @@ impl Zone {
     }
 
     /// When the zone's clocks first show `local`. `None` if they skip it.
-    pub(super) fn earliest(&self, local: NaiveDateTime) -> Option<UnixMillis> {
-        let millis = local.and_utc().timestamp_millis();
-        let local = TimeZone::UTC.to_datetime(Timestamp::from_millisecond(millis).ok()?);
+    pub(super) fn earliest(&self, local: DateTime) -> Option<UnixMillis> {
         let time = self.rules.to_ambiguous_timestamp(local);
         match time.offset() {
             AmbiguousOffset::Gap { .. } => None,

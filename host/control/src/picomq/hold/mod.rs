@@ -29,6 +29,7 @@ pub use self::lost::LostHolds;
 use crate::ControlError;
 use crate::keys::confirm::write_keys;
 use crate::model::entropy::nonce;
+use crate::model::spelling::nearest;
 
 /// The key prefix of holds.
 pub const PREFIX: &str = "aedile/hold/";
@@ -154,11 +155,7 @@ impl FromStr for Target {
             "object" => Ok(Self::Object(ObjectId(id))),
             "stream" => Ok(Self::Stream(StreamId(id))),
             _ => {
-                let short: String = kind.chars().take(32).collect();
-                let near = ["object", "stream"]
-                    .into_iter()
-                    .min_by_key(|known| strsim::damerau_levenshtein(known, &short))
-                    .filter(|known| strsim::damerau_levenshtein(known, &short) <= 2);
+                let near = nearest(kind, ["object", "stream"]);
                 Err(match near {
                     Some(near) => format!("`{shown}`: did you mean `{near}:{id}`?"),
                     None => format!("`{shown}` is neither an object nor a stream: {wanted}"),
@@ -394,14 +391,9 @@ pub fn of(state: &State, target: Target) -> Result<Vec<Hold>, String> {
         return Ok(found);
     }
     let text = target.to_string();
-    let near = all
-        .iter()
-        .map(|hold| hold.target.to_string())
-        .map(|known| (strsim::damerau_levenshtein(&known, &text), known))
-        .min()
-        .filter(|(distance, _)| *distance <= 2);
-    Err(match near {
-        Some((_, near)) => format!("{text} is not held; did you mean {near}?"),
+    let held = Vec::from_iter(all.iter().map(|hold| hold.target.to_string()));
+    Err(match nearest(&text, held.iter().map(String::as_str)) {
+        Some(near) => format!("{text} is not held; did you mean {near}?"),
         None => format!("{text} is not held; see `aedile hold list`"),
     })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_clock::{Mutant, mutant};
+use aedile_clock::{Mutant, doubled, mutant};
 use aedile_control::model::run_phase::Phase;
 use aedile_control::{RunLimits, RunOutcome};
 use serde::{Deserialize, Serialize};
@@ -57,8 +57,10 @@ pub(crate) struct Attempts {
 
 /// The delay after `used` attempts, if the next scheduled time is `until_next` away.
 pub(crate) fn delay(used: u32, until_next: Duration) -> Duration {
-    let factor = (used.checked_sub(1)).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
-    FIRST_DELAY.saturating_mul(factor).min(until_next)
+    match used {
+        0 => Duration::ZERO,
+        _ => doubled(FIRST_DELAY, used - 1).min(until_next),
+    }
 }
 
 impl Attempts {

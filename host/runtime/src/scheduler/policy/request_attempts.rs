@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aedile_clock::UnixMillis;
+use aedile_clock::{UnixMillis, doubled};
 use aedile_control::model::elapsed;
 use aedile_control::model::timetable::Timetable;
 
@@ -44,7 +44,7 @@ pub(crate) fn delay(
     };
     let backoff = match own_limit(loaded) {
         Some(_) => attempts::delay(used, until_next.unwrap_or(MAX_DELAY)),
-        None => FIRST_DELAY * (1 << used.saturating_sub(1)),
+        None => doubled(FIRST_DELAY, used.saturating_sub(1)),
     };
     backoff.max(requested).min(max_delay(loaded))
 }
