@@ -4,83 +4,31 @@
 //! one transaction. Every transaction repeats the whole test of expiry. The walk and its stored
 //! cursor therefore decide only when a row is deleted, never whether.
 //!
-//! | Subject | Modules |
+//! | Folder | Subject |
 //! |---|---|
-//! | Which rows have expired | `config`, `condition`, `expiry`, `local_times`, `clocks`, `row_security` |
-//! | The table | `catalog`, `target`, `references`, `tokens`, `history`, `migration` |
-//! | Which rows are protected | `protection`, `guards`, `hazards`, `cascades`, `blind_spots`, `triggers` |
-//! | Reading it | `route`, `explain`, `range`, `pages`, `statements`, `walk`, `stride`, `timing` |
-//! | Counting | `scan`, `tally`, `sample` |
-//! | A run | `run`, `cursor`, `outcome`, `stall`, `standstill`, `overdue`, `pause` |
-//! | Limits and approvals | `selection`, `limit`, `survey`, `budget` |
-//! | Deleting | `sweep`, `listing`, `batch`, `recheck`, `trigger_watch`, `pace`, `obstacle`, `faults`, `slow` |
-//! | `children` and `archive` | `disposal`, `children`, `lineage`, `archive` |
-//! | A dry run | `forecast`, `losses`, `preview`, `advice` |
+//! | `rules` | Which rows have expired |
+//! | `table` | The table, and what refers to it |
+//! | `protect` | Which rows must stay |
+//! | `read` | Reading the table in windows |
+//! | `count` | Counting expired rows |
+//! | `progress` | A run across its ticks |
+//! | `limits` | Limits and approvals |
+//! | `delete` | Deleting a window |
+//! | `dispose` | The settings `children` and `archive` |
+//! | `dry_run` | What a dry run reports |
 
-mod advice;
-mod archive;
-mod batch;
-mod blind_spots;
-mod budget;
-mod cascades;
-mod catalog;
-mod children;
-mod clocks;
-mod condition;
-mod config;
-mod counts;
-mod cursor;
+mod count;
 mod db;
-mod deadline;
-mod disposal;
-mod expiry;
-mod explain;
-mod faults;
-mod forecast;
-mod guards;
-mod hazards;
-mod history;
-mod keys;
-mod limit;
-mod lineage;
-mod listing;
-mod local_times;
-mod losses;
-mod obstacle;
-mod outcome;
-mod overdue;
-mod pace;
-mod pages;
-mod pause;
-mod preview;
-mod protection;
-mod range;
-mod recheck;
-mod references;
-mod route;
-mod row_security;
-mod run;
-mod sample;
-mod scan;
-mod selection;
-mod slow;
-mod stall;
-mod standstill;
-mod statements;
-mod stride;
-mod survey;
-mod sweep;
-mod tally;
-mod target;
-mod timing;
-mod tokens;
-mod trigger_watch;
-mod triggers;
-mod unit;
-mod wait;
-mod walk;
+mod delete;
+mod dispose;
+mod dry_run;
+mod limits;
+mod progress;
+mod protect;
+mod read;
+mod rules;
+mod table;
 mod words;
-mod zone;
 
 use std::time::Duration;
 
@@ -88,21 +36,21 @@ use aedile_migration as migration;
 use aedile_plugin::{Failure, Host, Plugin, Report, TimestampMs, approval};
 use aedile_turns::Turns;
 
-use self::budget::Budget;
-use self::clocks::Clocks;
-use self::config::Config;
-use self::cursor::Cursor;
 use self::db::Db;
-use self::disposal::Disposal;
-use self::hazards::Archiver;
-use self::limit::Limit;
-use self::pause::Gate;
-use self::row_security::Security;
-use self::run::{Conclusion, Run};
-use self::selection::Standing;
-use self::sweep::Sweep;
-use self::target::Target;
-use self::walk::Walker;
+use self::delete::sweep::Sweep;
+use self::dispose::disposal::Disposal;
+use self::limits::budget::Budget;
+use self::limits::limit::Limit;
+use self::limits::selection::Standing;
+use self::progress::cursor::Cursor;
+use self::progress::pause::Gate;
+use self::progress::run::{Conclusion, Run};
+use self::protect::hazards::Archiver;
+use self::read::walk::Walker;
+use self::rules::clocks::Clocks;
+use self::rules::config::Config;
+use self::rules::row_security::Security;
+use self::table::target::Target;
 
 /// The run id of a preflight, a plan, a canary and `plugin test`.
 const DRY_RUN: &str = "dry-run";
@@ -127,7 +75,7 @@ impl Plugin for RowTtl {
         if matches!(result, Err(Failure::Reject(_))) {
             // The run has ended, and the cursor itself may be the cause.
             Cursor::clear(host);
-            pause::forget(host);
+            progress::pause::forget(host);
         }
         result
     }
@@ -147,24 +95,24 @@ struct Setup<'a> {
 
 impl Setup<'_> {
     fn limits(self) -> Vec<Limit> {
-        limit::binding(self.config.max_delete, self.standing)
+        limits::limit::binding(self.config.max_delete, self.standing)
     }
 }
 
 fn tick(host: &mut impl Host, keys: &Keys) -> Result<Report, Failure> {
     let start = (Turns::start(host), host.wall_left());
     let config = Config::parse(keys).map_err(Failure::Reject)?;
-    selection::check_ttl(host, &config)?;
+    limits::selection::check_ttl(host, &config)?;
     let run = host.current_run()?.id;
     let database = config.database.clone();
     let db = Db::open(host, &database)?;
     if run == DRY_RUN && db.invents_results(host)? {
-        return Ok(preview::unchecked(&config.database));
+        return Ok(dry_run::preview::unchecked(&config.database));
     }
     match expire(host, db, &run, keys, config, start) {
         result if run == DRY_RUN => result?,
         Ok(conclusion) => {
-            keys::discard_if_present(host, migration::KEY);
+            progress::keys::discard_if_present(host, migration::KEY);
             conclusion
         }
         Err(Failure::Reject(reason)) => Err(migration::excuse(host, reason)),
@@ -186,8 +134,8 @@ fn expire(
     {
         return Ok(gate.pause(host, None));
     }
-    let table = catalog::find(host, db, &config)?;
-    config.zone = local_times::zone(host, db, &table, &config)?;
+    let table = table::catalog::find(host, db, &config)?;
+    config.zone = rules::local_times::zone(host, db, &table, &config)?;
     let target = Target::new(db.dialect, &table, &config).map_err(Failure::Reject)?;
     target.prepare_session(host, db)?;
     let security = Security::check(host, db, &target, config.hidden_rows)?;
@@ -202,22 +150,22 @@ fn expire(
     };
     let walker_at = |now: TimestampMs| Walker::new(db, &target, now, config.ttl);
 
-    let owner = cursor::owner(run, keys, &target);
+    let owner = progress::cursor::owner(run, keys, &target);
     let stored = Cursor::load(host, owner);
     let clocks = Clocks::read(host, db)?;
     let now = if run == DRY_RUN {
         if stored.is_none() {
             let walker = walker_at(clocks.earlier())?;
-            let preview = forecast::make(host, &walker, setup)?;
+            let preview = dry_run::forecast::make(host, &walker, setup)?;
             // These come last, because the host excuses failures that follow an invented answer.
-            batch::rehearse(host, &walker, setup.disposal)?;
+            delete::batch::rehearse(host, &walker, setup.disposal)?;
             if !db.executes_writes(host)? {
                 clocks.warn_of_lag(host);
                 preview.announce_hold(host, clocks.earlier())?;
                 return Ok(Ok(preview.report(host)));
             }
             let walker = walker_at(host.now())?;
-            forecast::make(host, &walker, setup)?.report(host);
+            dry_run::forecast::make(host, &walker, setup)?.report(host);
         }
         // Only `plugin test` executes writes. Nobody could approve them, and its `--at` is a time
         // that no database shares.
@@ -235,7 +183,7 @@ fn expire(
     {
         return Ok(gate.pause(host, Some((&walker_at(now)?, now))));
     }
-    pause::forget(host);
+    progress::pause::forget(host);
 
     // A run that is approved while it counts starts again, with the approved cutoff.
     let is_answered = approval::pending(host, &config.selection).is_some();
@@ -272,7 +220,7 @@ fn open_budget(
 ) -> Result<Option<Budget>, Failure> {
     let config = setup.config;
     if setup.limits().is_empty() {
-        budget::discard(host, &config.selection)?;
+        limits::budget::discard(host, &config.selection)?;
         return Ok(None);
     }
     let mut budget = Budget::load(host, run, config.scope, began);
