@@ -18,6 +18,7 @@ GUEST_DIR = $(or $(AEDILE_GUEST_TARGET_DIR),$(CURDIR)/target/guests)
 GUESTS = --manifest-path plugins/Cargo.toml
 # Guests with a workspace of their own.
 GUEST_PROJECTS = $(wildcard examples/rust-*/Cargo.toml tests/examples/guests/*/Cargo.toml)
+HOST = aedile $(patsubst host/%,aedile-%,$(filter-out host/cli,$(wildcard host/*)))
 LIBRARIES = --lib --exclude 'aedile-bench-*'
 # Every test binary but `mutants`, which needs a build with injected bugs.
 TEST_BINARIES = $(filter-out mutants,$(or $(shell .ci/test-binaries.py),$(error cannot list the test binaries)))
@@ -96,10 +97,11 @@ check: check-format tools/lint
 	cargo doc --profile $(TEST_PROFILE) --workspace --no-deps $(LIBRARIES)
 	cargo doc $(GUESTS) --target-dir $(GUEST_DIR) --no-deps -p aedile-plugin
 
-# One build keeps the cores busier than a build for each step.
+# One build keeps the cores busier than a build for each step. Beside `--tests`, Cargo would ignore `--test e2e`.
+GATE_PACKAGES = $(addprefix -p ,$(HOST) $(addprefix aedile-tests-,features integration sim) xtask)
 gate-binaries:
 	$(PHASE)
-	cargo test --no-run --profile $(TEST_PROFILE) --tests --test e2e
+	cargo test --no-run --profile $(TEST_PROFILE) $(GATE_PACKAGES) --lib $(call binaries,$(BASIC) repository e2e)
 
 test-repository:
 	$(PHASE)
@@ -180,7 +182,7 @@ BASIC = cli conformance contract engine scenarios simulation
 # `chaos::`, `mutants` and `runs`, which `make chaos`, `make simulation` and `make bench-quick` run.
 UNLISTED = $(filter-out $(BASIC) $(COMPUTE) repository examples admin e2e runs,$(TEST_BINARIES))
 # `make test` runs the unit and documentation tests of the host crates.
-WITHOUT_HOST = $(addprefix --exclude ,aedile $(patsubst host/%,aedile-%,$(filter-out host/cli,$(wildcard host/*))))
+WITHOUT_HOST = $(addprefix --exclude ,$(HOST))
 test-integration: tools/integration
 	$(PHASE)
 	$(BUILD_PROGRAMS)

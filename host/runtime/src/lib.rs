@@ -34,7 +34,7 @@
 //! # Example
 //!
 //! ```no_run
-//! # async fn example(parts: aedile_runtime::Parts) -> Result<(), aedile_control::RuntimeError> {
+//! # async fn example(parts: aedile_runtime::Parts) -> Result<(), aedile_runtime::RuntimeError> {
 //! use aedile_runtime::{Runtime, RuntimeOptions, Services};
 //!
 //! let options = RuntimeOptions {
@@ -50,7 +50,7 @@
 //! ```
 
 pub mod host;
-pub mod node;
+mod node;
 pub mod plan;
 pub mod scheduler;
 pub mod source;

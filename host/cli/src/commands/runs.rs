@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use aedile_control::model::activity;
 use aedile_control::model::activity::{LogLine, Running};
 use aedile_control::model::runs::{Choice, Run};
+use aedile_control::model::{activity, runs};
 use aedile_control::{Items, Reclaimed, RunDetail, RunTrigger, nearest};
 use aedile_log::{LogError, Reader, RunHistory, RunRecord};
 use aedile_ops::runs::{RunSearch, known_jobs};
@@ -41,7 +41,7 @@ fn outcome(run: &RunRecord) -> String {
 
 /// [`outcome`] in the colour of a success or a failure.
 pub(super) fn styled_outcome(run: &RunRecord, style: Style) -> String {
-    if aedile_control::model::runs::failed(run) {
+    if runs::failed(run) {
         style.bad(&outcome(run))
     } else {
         style.good(&outcome(run))
@@ -191,7 +191,7 @@ fn print(running: &[Running], runs: &[RunRecord], now: i64, more: bool, listing:
         .take(running.len())
         .for_each(|line| output::line(&line));
     for (run, line) in runs.iter().zip(lines) {
-        let failed = aedile_control::model::runs::failed(run);
+        let failed = runs::failed(run);
         output::line(&if failed { style.bad(&line) } else { line });
     }
     if more {

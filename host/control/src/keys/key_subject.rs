@@ -1,9 +1,9 @@
 //! Maps a key to the plugin that it is about.
 
-use crate::PREFIX;
 use crate::revisions::read::PRUNED_PREFIX;
 use crate::runs::requested::job_of;
 use crate::runs::requested::queue::{BY_ID, RETRIES};
+use crate::{PREFIX, is_job_name};
 
 /// The part of the control range where plugins have their keys.
 pub const PLUGINS: &str = "aedile/kv/";
@@ -37,7 +37,11 @@ pub fn subject(key: &str) -> Option<(&str, Topic)> {
     } else {
         return None;
     };
-    crate::is_job_name(plugin).then_some((plugin, topic))
+    if is_job_name(plugin) {
+        Some((plugin, topic))
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
 /// The longest interval and jitter that an operator may set.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 
-/// Checks that an interval or jitter is at most [`LONGEST`].
+/// Checks that an interval or jitter is at most 365 days.
 pub fn check_interval(interval: Duration) -> Result<(), String> {
     if interval <= LONGEST {
         return Ok(());

@@ -539,6 +539,11 @@ impl LeaseStatus {
         Frozen::until(self.expires, now)
     }
 
+    /// Whether this is the row of `lease`, and `holder` holds it.
+    pub fn is_held_by(&self, lease: &str, holder: &str) -> bool {
+        self.name == lease && self.holder.as_deref() == Some(holder)
+    }
+
     /// Interprets `row` at database time `now`.
     pub fn new(row: LeaseRecord, now: i64) -> Self {
         let left_ms = u64::try_from(row.expires.0.saturating_sub(now)).unwrap_or(0);
@@ -548,10 +553,14 @@ impl LeaseStatus {
         } else {
             None
         };
+        let holder = if held && frozen.is_none() && row.holder != aedile_lease::RESERVED {
+            Some(row.holder.clone())
+        } else {
+            None
+        };
         Self {
             name: row.name,
-            holder: (held && frozen.is_none() && row.holder != aedile_lease::RESERVED)
-                .then(|| row.holder.clone()),
+            holder,
             frozen,
             native: is_native(&row.holder),
             last_holder: row.holder,

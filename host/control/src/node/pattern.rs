@@ -18,9 +18,14 @@ pub struct JobPattern(String);
 impl JobPattern {
     /// Reads a job's name, or `NAME.*` for a module's instances.
     pub fn parse(text: &str) -> Option<Self> {
-        match text.strip_suffix(INSTANCES) {
-            Some(module) => is_name(module).then(|| Self(text.to_owned())),
-            None => is_job_name(text).then(|| Self(text.to_owned())),
+        let is_valid = match text.strip_suffix(INSTANCES) {
+            Some(module) => is_name(module),
+            None => is_job_name(text),
+        };
+        if is_valid {
+            Some(Self(text.to_owned()))
+        } else {
+            None
         }
     }
 

@@ -1,6 +1,6 @@
 //! Since when a job has followed its cron schedule, also under a former name.
 //!
-//! The key `aedile/plugin-cron-heir/NAME` holds a [`Handover`]. It is written before the former job is
+//! The key `aedile/plugin-cron-heir/NAME` holds a `Handover`. It is written before the former job is
 //! removed, so that job may still complete some of those times.
 
 use aedile_state::{Command, State};

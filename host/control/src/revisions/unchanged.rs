@@ -17,7 +17,11 @@ pub(crate) fn continued_revision(state: &State, name: &str, number: u64) -> Opti
     let is_unchanged = own.record.same_setting(&live.record)
         && uses_local_settings(state, name, number)
             == uses_local_settings(state, name, live.number);
-    (is_unchanged && !mutant(Mutant::RestartsUnchangedVersion)).then_some(live.number)
+    if is_unchanged && !mutant(Mutant::RestartsUnchangedVersion) {
+        Some(live.number)
+    } else {
+        None
+    }
 }
 
 /// Revision `number` and those that it continues, newest first.

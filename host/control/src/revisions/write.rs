@@ -117,7 +117,7 @@ pub struct WriteOptions<'a> {
 /// [`write()`] with options.
 ///
 /// # Errors
-/// The same.
+/// As for [`write()`].
 pub async fn write_revision(
     log: &Log,
     name: &str,

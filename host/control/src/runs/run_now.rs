@@ -83,7 +83,7 @@ pub async fn ask_for_run(
 /// [`ask_for_run`], returning the run's record. A `retry` runs under the id of an earlier run.
 ///
 /// # Errors
-/// The same.
+/// As for [`ask_for_run`].
 pub async fn submit_run(
     log: &Log,
     clock: &SharedClock,

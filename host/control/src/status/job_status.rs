@@ -195,9 +195,7 @@ impl<'a> Heartbeats<'a> {
             for (lease, holder) in claims(reporter.status) {
                 // A crashed leader's last heartbeat still claims the lease.
                 let mut rows = self.leases.iter();
-                if reporter.seen.is_none()
-                    || rows.any(|row| row.name == lease && row.holder.as_ref() == Some(holder))
-                {
+                if reporter.seen.is_none() || rows.any(|row| row.is_held_by(lease, holder)) {
                     leaders.insert(lease, &reporter.status.holder);
                 }
             }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::model::heartbeat::{Heartbeat, Permissions};
 use crate::revisions::versions::Versions;
-use crate::{NodeConfig, revision, uses_local_settings};
+use crate::{NodeConfig, Record, revision, uses_local_settings};
 
 /// The settings that a plugin runs with.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -40,7 +40,7 @@ impl RunningSettings {
     /// The settings before any later revocation.
     fn loaded(state: &State, heartbeat: &Heartbeat, name: &str) -> Option<Self> {
         let plugin = heartbeat.plugin(name)?;
-        let configured = || NodeConfig::in_heartbeat(heartbeat).plugins.remove(name)?;
+
         let Some(number) = plugin.revision else {
             let Permissions {
                 grants,
@@ -49,7 +49,7 @@ impl RunningSettings {
             let record = if plugin.is_from_file() {
                 None
             } else {
-                configured()
+                configured(heartbeat, name)
             };
             return Some(Self::new(
                 grants,
@@ -65,7 +65,7 @@ impl RunningSettings {
                 Some(record.spec.config),
             ));
         }
-        Some(match configured() {
+        Some(match configured(heartbeat, name) {
             Some(local) => Self::new(
                 record.spec.grants,
                 local.spec.kv_prefixes,
@@ -89,4 +89,9 @@ impl RunningSettings {
             config,
         }
     }
+}
+
+/// A built-in job's settings in the configuration of the node that wrote `heartbeat`.
+fn configured(heartbeat: &Heartbeat, name: &str) -> Option<Record> {
+    NodeConfig::in_heartbeat(heartbeat).plugins.remove(name)?
 }

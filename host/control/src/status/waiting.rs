@@ -7,6 +7,7 @@ use crate::model::report::Problem;
 use crate::model::status::{JobReport, JobState, LeaseStatus, WantedState};
 use crate::model::timetable::ON_DEMAND;
 use crate::model::wait::{Wait, WaitCause};
+use crate::revisions::unproven::awaited_promotion;
 use crate::{RequestedRun, RunState, SHARED_LEASE};
 
 /// The kind of thing that a run waits for.
@@ -202,7 +203,7 @@ fn rollout(status: &JobReport) -> Option<WaitReason> {
             ..
         } if status.state == JobState::Absent => Some(reason(
             WaitKind::Canary,
-            crate::revisions::unproven::awaited_promotion(&status.name, cause),
+            awaited_promotion(&status.name, cause),
         )),
         WantedState::Canary { done, of, .. } if status.state == JobState::Absent => {
             let progress = (status.error.clone()).unwrap_or_else(|| format!("{done} of {of} runs"));
@@ -216,10 +217,11 @@ fn rollout(status: &JobReport) -> Option<WaitReason> {
 /// A run that is requested after a change is meant for the changed plugin.
 fn loading(status: &JobReport) -> Option<WaitReason> {
     let wanted = status.wanted.as_ref()?;
-    matches!(wanted.state, WantedState::Fetching | WantedState::Compiling).then(|| {
-        let text = format!("the leader to load revision {}", wanted.number);
-        reason(WaitKind::Load, text)
-    })
+    if !matches!(wanted.state, WantedState::Fetching | WantedState::Compiling) {
+        return None;
+    }
+    let text = format!("the leader to load revision {}", wanted.number);
+    Some(reason(WaitKind::Load, text))
 }
 
 fn freeze(lease: &str, leases: &[LeaseStatus]) -> Option<WaitReason> {
@@ -233,16 +235,15 @@ fn freeze(lease: &str, leases: &[LeaseStatus]) -> Option<WaitReason> {
 }
 
 fn leader(lease: &str, leases: &[LeaseStatus]) -> WaitReason {
-    let is_picomqs = |row: &LeaseStatus| row.name == lease && row.native && row.holder.is_some();
-    let text = if leases.iter().any(is_picomqs) {
-        "a leader; PicoMQ holds the lease, so a node needs --take-over".to_owned()
-    } else if leases
+    let held = leases
         .iter()
-        .any(|row| row.name == lease && row.holder.is_some())
-    {
-        format!("a leader of the lease `{lease}` that has the job; see `aedile status`")
-    } else {
-        format!("a leader of the lease `{lease}`; see `aedile status`")
+        .find(|row| row.name == lease && row.holder.is_some());
+    let text = match held {
+        Some(row) if row.native => {
+            "a leader; PicoMQ holds the lease, so a node needs --take-over".to_owned()
+        }
+        Some(_) => format!("a leader of the lease `{lease}` that has the job; see `aedile status`"),
+        None => format!("a leader of the lease `{lease}`; see `aedile status`"),
     };
     reason(WaitKind::Leader, text)
 }

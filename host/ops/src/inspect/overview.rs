@@ -135,17 +135,12 @@ impl NodeRole {
         let Some(status) = status else {
             return if gone { Self::Gone } else { Self::Unknown };
         };
-        let has_lost = |role: Role, lease: &str, holder: &String| {
-            let confirms =
-                |row: &LeaseStatus| row.name == lease && row.holder.as_ref() == Some(holder);
-            role == Role::Holder && !leases.iter().any(confirms)
-        };
         for named in &mut status.named_leases {
-            if has_lost(named.role, &named.name, &named.holder) {
+            if has_lost(named.role, &named.name, &named.holder, leases) {
                 (named.role, named.authority_ms) = (Role::Follower, None);
             }
         }
-        let is_former = has_lost(status.role, SHARED_LEASE, &status.holder);
+        let is_former = has_lost(status.role, SHARED_LEASE, &status.holder, leases);
         if is_former {
             (status.role, status.authority_ms) = (Role::Follower, None);
         }
@@ -163,7 +158,12 @@ impl NodeRole {
     }
 }
 
-/// A plugin's live version, and the candidate that is to replace it.
+/// Whether a node that has reported this role no longer holds the lease.
+fn has_lost(role: Role, lease: &str, holder: &str, leases: &[LeaseStatus]) -> bool {
+    role == Role::Holder && !leases.iter().any(|row| row.is_held_by(lease, holder))
+}
+
+/// A job's live version, and the candidate that is to replace it.
 #[derive(Clone, Debug)]
 pub struct JobVersions {
     /// The version that ticks; `None` for a removed plugin or a plugin file.

@@ -119,10 +119,12 @@ impl<B: Backend> Gc<B> {
                 if held.is_empty() && missing.is_empty() {
                     return Ok((None, view));
                 }
-                let is_covered = |linked: &Arc<View>| links.covers(&linked.state);
+
                 if held.is_empty()
                     && round >= EXACT_ROUNDS
-                    && linked.as_ref().is_some_and(is_covered)
+                    && linked
+                        .as_ref()
+                        .is_some_and(|linked| links.covers(&linked.state))
                 {
                     return Ok((linked, view));
                 }

@@ -38,14 +38,20 @@ impl Facts {
         assumptions: &Assumptions,
     ) -> Option<&State> {
         if key.starts_with(ARCHIVED_TABLES) {
-            let build = || archived_tables(plugin, state, services, assumptions);
-            Some(self.archived_tables.get_or_init(build))
+            Some(
+                self.archived_tables
+                    .get_or_init(|| archived_tables(plugin, state, services, assumptions)),
+            )
         } else if key.starts_with(LIVE_CONFIGS) {
-            let build = || configs(LIVE_CONFIGS, plugin, state, Releases::All);
-            Some(self.live_configs.get_or_init(build))
+            Some(
+                self.live_configs
+                    .get_or_init(|| configs(LIVE_CONFIGS, plugin, state, Releases::All)),
+            )
         } else if key.starts_with(EARLIER_CONFIGS) {
-            let build = || configs(EARLIER_CONFIGS, plugin, state, Releases::Earlier);
-            Some(self.earlier_configs.get_or_init(build))
+            Some(
+                self.earlier_configs
+                    .get_or_init(|| configs(EARLIER_CONFIGS, plugin, state, Releases::Earlier)),
+            )
         } else {
             None
         }

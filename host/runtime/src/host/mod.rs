@@ -2,7 +2,7 @@
 //!
 //! Each tick has its own host, which pins a view and counts the plugin's effects. Calls
 //! that do I/O run as tasks of the term, so they are joined before the lease is released
-//! even if the tick is cancelled. Calls to [`outside`] services end with their tick instead.
+//! even if the tick is cancelled. Calls to outside services end with their tick instead.
 
 mod backup;
 mod bucket;

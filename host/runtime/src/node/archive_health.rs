@@ -1,7 +1,7 @@
 //! What a node reports about the archive.
 
 use aedile_control::model::lock;
-use aedile_control::model::refusal::{Refusal, RefusalKind};
+use aedile_control::model::refusal::RefusalKind;
 use aedile_control::{ArchiveHealth, JobReport, JobState, Role, Status};
 
 use super::archive_monitor::RECENT;
@@ -71,16 +71,16 @@ pub(super) fn of(context: &NodeContext, status: &Status) -> Option<ArchiveHealth
         (observed, written) => observed.or(written),
     });
     let refusal = leases.find_in_terms(|term| term.guards.trust.continuity().refusal(&view.state));
-    let is_behind = |refusal: &Refusal| {
-        matches!(
-            refusal.kind,
-            RefusalKind::Outdated | RefusalKind::Superseded
-        )
-    };
+
     let behind = context
         .admission
         .refusal(&context.deps.log)
-        .filter(is_behind);
+        .filter(|refusal| {
+            matches!(
+                refusal.kind,
+                RefusalKind::Outdated | RefusalKind::Superseded
+            )
+        });
     let refusal = behind.map(|refusal| refusal.reason).or(refusal);
     if let Some(reason) = refusal.or_else(|| lock(&context.store_health.divergence).clone()) {
         return Some(ArchiveHealth {

@@ -19,7 +19,7 @@ pub(crate) mod observer;
 pub(crate) mod pass;
 mod presence;
 mod row_name;
-pub mod runtime;
+pub(crate) mod runtime;
 mod status;
 mod store_health;
 mod store_monitor;

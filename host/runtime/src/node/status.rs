@@ -130,7 +130,10 @@ impl<'a> StatusBuilder<'a> {
     /// The undelete window by this node's clock, if enabled.
     pub(crate) fn window(&self) -> Option<UndeleteWindow> {
         let length = self.context.deps.options.min_age;
-        (!length.is_zero()).then(|| UndeleteWindow {
+        if length.is_zero() {
+            return None;
+        }
+        Some(UndeleteWindow {
             min_age_ms: u64::try_from(length.as_millis()).unwrap_or(u64::MAX),
             ripe: window_cutoff(&self.view.state, self.context.deps.clock.unix().0, length),
         })

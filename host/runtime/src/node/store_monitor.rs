@@ -9,6 +9,7 @@ use std::time::Duration;
 use aedile_backup::archive::head::Head;
 use aedile_backup::catalog::Tailed;
 use aedile_control::compat::picomq_lease;
+use aedile_control::model::error::chain;
 use aedile_control::model::lock;
 use aedile_control::model::status::{is_gone, lease_statuses};
 use aedile_control::{Heartbeat, Role, RuntimeError};
@@ -117,7 +118,7 @@ async fn probe(context: &NodeContext) -> Probe {
             .refusal()
             .map_or(Probe::Accepted, |reason| Probe::Refused(reason.to_owned())),
         Ok(Err(RuntimeError::Storage(error))) => Probe::Failed(error),
-        Ok(Err(error)) => Probe::Failed(aedile_control::model::error::chain(&error)),
+        Ok(Err(error)) => Probe::Failed(chain(&error)),
         Err(elapsed) => Probe::Failed(elapsed.to_string()),
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aedile_clock::{BootInstant, watch};
 use aedile_control::Status;
+use aedile_control::model::error::chain;
 use aedile_lease::Keeper;
 use tokio_util::sync::CancellationToken;
 
@@ -164,7 +165,7 @@ impl Supervisor {
                 caught = self.context.deps.log.catch_up(wait) => match caught {
                     Ok(_) => self.context.caught_up.store(true, Ordering::Relaxed),
                     Err(error) => {
-                        let error = aedile_control::model::error::chain(&error);
+                        let error = chain(&error);
                         let reason = format!("not caught up with the log: {error}");
                         self.leader.set_eligible(Err(Ineligible::Fault(reason)));
                         self.publish();

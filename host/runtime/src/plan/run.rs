@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_control::model::entropy::Entropy;
+use aedile_control::model::millis;
 use aedile_control::node::stop_file;
 use aedile_control::{
     ListedService, Reclaimed, RuntimeError, RuntimeOptions, WithReclaimed, held_key, shown_result,
@@ -15,7 +16,9 @@ use aedile_guard::{Guards, StoreTrust};
 use aedile_log::{Reader, View};
 use aedile_outbound::Services;
 use aedile_outbound::services::Assumptions;
+use aedile_picomq::sweeps::orphans::SweepTotals;
 use aedile_picomq::{Gc, Window};
+use aedile_state::State;
 use aedile_storage::{Store, object_key};
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -304,19 +307,7 @@ fn orphans(tasks: &TermTasks<Dry>) -> Option<PlannedOrphans> {
     let guards = &tasks.guards;
     let found = tasks.orphans.found()?;
     let grace = tasks.orphans.delay(&tasks.gc);
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let reason = |counted: Duration| match &found.held {
-        Some(_) if !guards.backend.latest().state.is_dialect_confirmed() => {
-            "waits for the dialect to be verified".to_owned()
-        }
-        Some(_) => "blocked by the circuit breaker".to_owned(),
-        None if counted < grace => format!(
-            "orphaned for {} of the {} grace period",
-            humantime::format_duration(Duration::from_secs(counted.as_secs())),
-            humantime::format_duration(grace)
-        ),
-        None => "the job did not request its deletion".to_owned(),
-    };
+    let state = &guards.backend.latest().state;
     let orphans = tasks
         .orphans
         .left()
@@ -330,7 +321,7 @@ fn orphans(tasks: &TermTasks<Dry>) -> Option<PlannedOrphans> {
             reason: tasks
                 .orphans
                 .spared(orphan.id)
-                .unwrap_or_else(|| reason(orphan.age.counted)),
+                .unwrap_or_else(|| why_left(&found, state, orphan.age.counted, grace)),
         })
         .collect();
     Some(PlannedOrphans {
@@ -344,18 +335,33 @@ fn orphans(tasks: &TermTasks<Dry>) -> Option<PlannedOrphans> {
     })
 }
 
+/// Why the sweep has left an orphan of this `age` that nothing protects.
+fn why_left(sweep: &SweepTotals, state: &State, age: Duration, grace: Duration) -> String {
+    match &sweep.held {
+        Some(_) if !state.is_dialect_confirmed() => {
+            "waits for the dialect to be verified".to_owned()
+        }
+        Some(_) => "blocked by the circuit breaker".to_owned(),
+        None if age < grace => format!(
+            "orphaned for {} of the {} grace period",
+            humantime::format_duration(Duration::from_secs(age.as_secs())),
+            humantime::format_duration(grace)
+        ),
+        None => "the job did not request its deletion".to_owned(),
+    }
+}
+
 fn totals(plan: &Plan) -> PlanTotals {
-    let count = |length: usize| length as u64;
     PlanTotals {
-        deletes: count(plan.deletes.len()),
+        deletes: plan.deletes.len() as u64,
         bytes: plan.deletes.iter().filter_map(|delete| delete.bytes).sum(),
-        cleans: count(plan.cleans.len()),
-        expires: count(plan.expires.len()),
-        commands: count(plan.commands.len()),
-        parked: count(plan.parked.len()),
-        conflicts: count(plan.conflicts.len()),
-        refused: count(plan.refused.len()),
-        held: count(plan.held.len()),
+        cleans: plan.cleans.len() as u64,
+        expires: plan.expires.len() as u64,
+        commands: plan.commands.len() as u64,
+        parked: plan.parked.len() as u64,
+        conflicts: plan.conflicts.len() as u64,
+        refused: plan.refused.len() as u64,
+        held: plan.held.len() as u64,
         waiting: 0,
     }
 }

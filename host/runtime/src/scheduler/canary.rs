@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aedile_clock::{Mutant, UnixMillis, mutant};
+use aedile_control::model::entropy::tick_seed;
 use aedile_control::model::schedule::Failure;
 use aedile_control::model::tick::TickOutcome;
 use aedile_control::{RunOutcome, why_unproven};
@@ -74,7 +75,7 @@ pub(crate) async fn step(
             return update(&|progress| progress.postponed(&reason, Duration::ZERO));
         }
     };
-    let seed = aedile_control::model::entropy::tick_seed(loaded.plugin.digest(), view.index);
+    let seed = tick_seed(loaded.plugin.digest(), view.index);
     let retried_input = with_progress(stats, canary, |progress| {
         let found_earlier = why_unproven(&view.state, loaded.name(), canary.revision);
         progress.unproven = found_earlier.or(progress.unproven.take());

@@ -79,7 +79,14 @@ fn can_tick(loaded: &LoadedJob) -> bool {
     !needs_request
 }
 
-/// Ticks every plugin until nothing is left to do.
+/// Whether a job gets another tick in this pass. Beside a refused store, only the audit does.
+fn may_tick(job: &JobPass, is_store_refused: bool) -> bool {
+    job.failure.is_none()
+        && job.activity.rerun() == Rerun::Allowed
+        && (!is_store_refused || audit::is_audit(&job.loaded))
+}
+
+/// Ticks every job until nothing is left to do.
 pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
     guards: &Guards<B>,
     set: &JobSet,
@@ -96,14 +103,8 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
             activity: ticker.earlier_activity(loaded.name()),
         })
         .collect();
-    // If the store is refused, only the audit runs. The ticks themselves report an
-    // unreachable store.
+    // The ticks themselves report an unreachable store.
     let refused = matches!(guards.is_store_refused().await, Ok(true));
-    let runs = |result: &JobPass| {
-        result.failure.is_none()
-            && result.activity.rerun() == Rerun::Allowed
-            && (!refused || audit::is_audit(&result.loaded))
-    };
     let mut damage = vec![None; all.len()];
 
     for _ in 0..MAX_ROUNDS {
@@ -111,7 +112,7 @@ pub(crate) async fn drain<B: Backend + std::fmt::Debug>(
         for (result, damage) in all
             .iter_mut()
             .zip(&mut damage)
-            .filter(|(result, _)| runs(result))
+            .filter(|(result, _)| may_tick(result, refused))
         {
             loop {
                 guards.authority()?;

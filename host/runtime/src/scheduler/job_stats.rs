@@ -314,12 +314,13 @@ impl JobStats {
 
     /// Clears the scheduling state of the plugins under `lease` when its term ends.
     pub(crate) fn term_ended(&self, set: &JobSet, lease: Option<&str>) {
-        let others = |name: &str| {
-            let loaded = set.plugins.get(name);
-            loaded.is_some_and(|loaded| loaded.settings.lease.as_deref() != lease)
-        };
         let mut entries = self.entries();
-        for (_, entry) in entries.iter_mut().filter(|(name, _)| !others(name)) {
+        for (name, entry) in entries.iter_mut() {
+            if let Some(loaded) = set.plugins.get(name)
+                && loaded.settings.lease.as_deref() != lease
+            {
+                continue;
+            }
             entry.running = None;
             entry.next = None;
             entry.wait = None;
@@ -334,16 +335,19 @@ impl JobStats {
         &self,
         set: &'a JobSet,
     ) -> impl Iterator<Item = Arc<LoadedJob>> + use<'a> {
-        let entries = self.entries();
-        let is_enabled = |loaded: &Arc<LoadedJob>| loaded.settings.enabled;
-        let ticking: Vec<_> = (entries.values().filter_map(|entry| entry.running.as_ref()))
-            .filter(|running| set.plugins.get(running.name()).is_some_and(is_enabled))
-            .cloned()
-            .collect();
+        let mut ticking = Vec::new();
+        for entry in self.entries().values() {
+            if let Some(running) = &entry.running
+                && let Some(next) = set.plugins.get(running.name())
+                && next.settings.enabled
+            {
+                ticking.push(running.clone());
+            }
+        }
         let enabled = set
             .plugins
             .values()
-            .filter(move |loaded| is_enabled(loaded));
+            .filter(|loaded| loaded.settings.enabled);
         enabled.cloned().chain(ticking)
     }
 
@@ -406,13 +410,9 @@ impl JobStats {
                 entry.canary.report(&mut wanted.state);
                 plugin.error = entry.canary.obstacle().or(plugin.error.take());
             }
-            let next = set.plugins.get(&plugin.name);
-            let is_replaced = |running: &&Arc<LoadedJob>| {
-                next.is_none_or(|next| {
-                    next.revision != running.revision || next.settings != running.settings
-                })
-            };
-            if plugins.get(&plugin.name).is_some_and(is_replaced) {
+            if let Some(running) = plugins.get(&plugin.name)
+                && is_replaced(running, set)
+            {
                 wanted.state = WantedState::Swapping;
             }
             plugin.wanted = Some(wanted);
@@ -530,6 +530,14 @@ impl Entry {
         } else {
             JobState::Ready
         }
+    }
+}
+
+/// Whether `set` has another version of this job, or none.
+fn is_replaced(running: &LoadedJob, set: &JobSet) -> bool {
+    match set.plugins.get(running.name()) {
+        Some(next) => next.revision != running.revision || next.settings != running.settings,
+        None => true,
     }
 }
 

@@ -10,6 +10,7 @@ use aedile_control as control;
 use aedile_control::model::elapsed;
 use aedile_control::model::run_id::RunIdentity;
 use aedile_control::model::timetable::Timetable;
+use aedile_control::revisions::read::is_removed_since;
 pub(super) use aedile_control::runs::resumable::open_run_key as key;
 use aedile_control::runs::run_mark::may_have_acted;
 use aedile_control::{Doubt, UnsettledRun};
@@ -194,11 +195,7 @@ impl OpenRun {
     pub(super) fn belongs_to(&self, state: &State, loaded: &LoadedJob) -> bool {
         (self.cron == cron_of(loaded) || !loaded.is_idempotent())
             && !matches!(loaded.timetable, Timetable::OnDemand)
-            && !aedile_control::revisions::read::is_removed_since(
-                state,
-                loaded.name(),
-                self.revision,
-            )
+            && !is_removed_since(state, loaded.name(), self.revision)
     }
 
     /// Whether a later cron time must not take its place.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aedile_clock::{Mutant, mutant};
 use aedile_control as control;
+use aedile_control::model::error::chain;
 use aedile_control::model::not_exercised::NotExercised;
 use aedile_control::revisions::rollback::{
     AUTOMATIC_AUTHOR, back_to, builtin_with_schedule, limits_after_rollback, manual_rollback,
@@ -180,7 +181,7 @@ impl RevisionWriter<'_> {
             }
             Ok(WriteOutcome::Lost { .. } | WriteOutcome::Unchanged { .. }) => {}
             Err(error) => {
-                let error = aedile_control::model::error::chain(&error);
+                let error = chain(&error);
                 tracing::warn!(plugin, revision = number, %action, %error, "failed to write an automatic revision");
             }
         }

@@ -28,15 +28,8 @@ impl std::fmt::Debug for Cron {
 
 impl Cron {
     /// Read an expression of five fields, or of six with the seconds first.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = |reason: String| {
-            format!(
-                "`{}` is not a valid cron expression ({reason}); use five fields, such as `0 3 \
-                 * * *` for every day at 03:00 UTC",
-                text.escape_debug()
-            )
-        };
-        let (zone, text) = split_zone(text).map_err(wrong)?;
+    pub fn parse(written: &str) -> Result<Self, String> {
+        let (zone, text) = split_zone(written).map_err(|reason| invalid(written, &reason))?;
         if let Some(interval) = text.to_ascii_lowercase().strip_prefix("@every") {
             let interval = match interval.replace(char::is_whitespace, "") {
                 interval if value::duration(&interval).is_ok() => interval,
@@ -59,7 +52,7 @@ impl Cron {
         // through every day up to the year 5000.
         let mut items = text.split_whitespace().flat_map(|field| field.split(','));
         if items.any(str::is_empty) {
-            return Err(wrong("a list has an empty item".to_owned()));
+            return Err(invalid(written, "a list has an empty item"));
         }
         let parsed = parse_fields(text).map_err(|error| match backward_range(text) {
             Some(range) => format!(
@@ -67,7 +60,7 @@ impl Cron {
                  it as two, as in `22-23,0-2` or `FRI-SAT,SUN-MON`",
                 text.escape_debug()
             ),
-            None => wrong(error.to_string()),
+            None => invalid(written, &error.to_string()),
         })?;
         let cron = Self {
             text: text.to_owned(),
@@ -77,7 +70,7 @@ impl Cron {
         // Otherwise every tick would search for a date such as 30 February.
         match cron.after(UnixMillis(0)) {
             Some(_) => Ok(cron),
-            None => Err(wrong("it never matches".to_owned())),
+            None => Err(invalid(written, "it never matches")),
         }
     }
 
@@ -132,7 +125,11 @@ impl Cron {
         let next = UnixMillis(
             TimeZone::UTC.to_timestamp(local).ok()?.as_millisecond() - i64::from(offset) * 1000,
         );
-        (self.offset_at(next) == offset).then_some(next)
+        if self.offset_at(next) == offset {
+            Some(next)
+        } else {
+            None
+        }
     }
 
     fn first_occurrence_after(&self, time: UnixMillis) -> Option<UnixMillis> {
@@ -154,6 +151,14 @@ impl Cron {
     fn match_after(&self, local: DateTime) -> Option<DateTime> {
         self.parsed.find_next_occurrence(&local, false).ok()
     }
+}
+
+fn invalid(written: &str, reason: &str) -> String {
+    format!(
+        "`{}` is not a valid cron expression ({reason}); use five fields, such as `0 3 * * *` for \
+         every day at 03:00 UTC",
+        written.escape_debug()
+    )
 }
 
 /// What a clock that is `offset` seconds ahead of UTC shows at `time`.
@@ -186,7 +191,10 @@ fn split_zone(text: &str) -> Result<(Zone, &str), String> {
 /// The time zone of a cron expression, unless it is UTC.
 pub fn cron_zone(text: &str) -> Option<&'static str> {
     let (zone, _) = split_zone(text).ok()?;
-    (!matches!(zone.name, "UTC" | "Etc/UTC")).then_some(zone.name)
+    match zone.name {
+        "UTC" | "Etc/UTC" => None,
+        name => Some(name),
+    }
 }
 
 /// The date and time of day at `time` in the zone of a cron expression.

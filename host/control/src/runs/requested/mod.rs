@@ -140,5 +140,9 @@ pub fn job_of(id: &str) -> Option<&str> {
     let is_hex = digits
         .bytes()
         .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
-    (crate::is_job_name(plugin) && digits.len() == 16 && is_hex).then_some(plugin)
+    if crate::is_job_name(plugin) && digits.len() == 16 && is_hex {
+        Some(plugin)
+    } else {
+        None
+    }
 }

@@ -9,7 +9,7 @@ use crate::model::elapsed;
 use crate::model::outcome::{RunOutcome, Signal};
 use crate::model::trigger::Items;
 
-/// The number of runs in [`Facts::recent`].
+/// The number of recent runs that a job's facts keep.
 pub const RECENT_RUNS: usize = 20;
 /// The longest stored text, in bytes. The run history has the rest.
 const MAX_TEXT: usize = 1000;

@@ -1,7 +1,7 @@
 //! Whether each job succeeds and runs on time.
 //!
 //! The leader of a job folds its ticks into [`Facts`], which are stored outside the log. `due` brings
-//! them up to date with later revisions, and `roster` finds the jobs. [`assess`] then gives the one
+//! them up to date with later revisions, and `roster` finds the jobs. `assess` then gives the one
 //! answer that commands, the API, metrics and plugins all show.
 
 pub mod due;

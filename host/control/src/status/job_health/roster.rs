@@ -37,10 +37,13 @@ pub struct KnownFacts {
 impl KnownFacts {
     /// The facts in the table; `rows` is `None` if that cannot be read.
     pub fn stored(rows: Option<Vec<HealthRow>>) -> Self {
-        let entry = |row: HealthRow| (row.plugin, Arc::new(Facts::parse(&row.facts)));
         Self {
             is_complete: rows.is_some(),
-            by_job: rows.into_iter().flatten().map(entry).collect(),
+            by_job: rows
+                .into_iter()
+                .flatten()
+                .map(|row| (row.plugin, Arc::new(Facts::parse(&row.facts))))
+                .collect(),
             own: BTreeSet::new(),
         }
     }
@@ -208,18 +211,16 @@ impl Sources<'_> {
             (None, Some(error)) => Some(format!("a version that can run: {error}")),
             (None, None) => Some("a running node".to_owned()),
         };
-        // A node that has stopped may not have seen the latest revision.
-        let is_current = |status: &&JobReport| {
-            self.running.is_some()
-                || status.revision.unwrap_or(0) == crate::latest_number(state, &name)
+        let schedule = match (self.status, &latest) {
+            (Some(status), _)
+                if !status.schedule.is_empty()
+                    && (self.running.is_some() || has_latest_revision(state, status)) =>
+            {
+                status.schedule.clone()
+            }
+            (_, Some(record)) => describe(&record.spec.schedule),
+            (_, None) => String::new(),
         };
-        let reported = self
-            .status
-            .filter(is_current)
-            .map(|status| status.schedule.clone());
-        let schedule = (reported.filter(|text| !text.is_empty()))
-            .or_else(|| Some(describe(&latest?.spec.schedule)))
-            .unwrap_or_default();
         let wait = current_wait(state, &name).map(|record| (record.at_ms, record.why));
         Some(Job {
             unsettled: UnsettledRun::latest_failure(state, &name),
@@ -230,6 +231,11 @@ impl Sources<'_> {
             wait,
         })
     }
+}
+
+/// A node that has stopped may not have seen the latest revision.
+fn has_latest_revision(state: &State, report: &JobReport) -> bool {
+    report.revision.unwrap_or(0) == crate::latest_number(state, &report.name)
 }
 
 fn describe(schedule: &Schedule) -> String {

@@ -104,7 +104,7 @@ pub async fn await_stop(
 /// [`await_stop`] through an open log, such as that of an [`Editor`](crate::Editor).
 ///
 /// # Errors
-/// The same.
+/// As for [`await_stop`].
 pub async fn await_stop_on(log: &Log, report: &Report, timeout: Duration) -> Result<(), Error> {
     let Some(revision @ 1..) = report.revision.filter(|_| is_stop(report)) else {
         return Ok(());
