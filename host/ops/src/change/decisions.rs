@@ -203,19 +203,21 @@ fn is_behaviour(key: &str) -> bool {
 
 /// The settings that differ, among those that an entry replaces.
 fn changed_keys(one: &Record, other: &Record) -> Vec<String> {
-    let is_replaced = |key: &String| {
-        let table = key.split('.').next().unwrap_or_default();
-        is_behaviour(key)
-            || matches!(
-                table,
-                "schedule" | "limits" | "lease" | "fenced" | "idempotent"
-            )
-    };
     differences(Some(one), Some(other))
         .into_iter()
         .map(|change| change.key)
-        .filter(is_replaced)
+        .filter(|key| is_replaced(key))
         .collect()
+}
+
+/// Whether an entry replaces this key. Permissions and the switch outlast it.
+fn is_replaced(key: &str) -> bool {
+    let table = key.split('.').next().unwrap_or_default();
+    is_behaviour(key)
+        || !matches!(
+            table,
+            "module" | "version" | "enabled" | "grants" | "kv_prefixes" | "canary" | "removed"
+        )
 }
 
 #[cfg(test)]

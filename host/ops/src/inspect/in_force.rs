@@ -9,6 +9,7 @@ use aedile_control::{Builtin, Heartbeat, JobSpec, NodeConfig, Record, Revision, 
 use aedile_engine::value;
 use aedile_log::{NodeRecord, Reader};
 use aedile_state::State;
+use serde_json::json;
 
 use crate::change::rollout;
 use crate::{Error, format};
@@ -201,11 +202,12 @@ pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<
         let mut keys = differing(configured, &record);
         keys.retain(|key| differing(configured, &unset).contains(key));
         let limits = configured.spec.run_limits;
-        if !limits.is_empty() && limits != record.spec.run_limits && !keys.contains(&"schedule") {
-            keys.push("schedule");
+        let has_schedule = keys.iter().any(|key| key == "schedule");
+        if !limits.is_empty() && limits != record.spec.run_limits && !has_schedule {
+            keys.push("schedule".to_owned());
         }
         if control::uses_local_settings(state, name, number) {
-            keys.retain(|&key| key == "enabled");
+            keys.retain(|key| key == "enabled");
         }
         (!keys.is_empty()).then(|| {
             format!(
@@ -219,20 +221,16 @@ pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<
     config.plugins.iter().filter_map(warning).collect()
 }
 
-/// The keys of a settings file in which two records differ.
-fn differing(one: &Record, other: &Record) -> Vec<&'static str> {
-    let (one, other) = (&one.spec, &other.spec);
-    let keys = [
-        ("enabled", one.enabled != other.enabled),
-        ("config", one.config != other.config),
-        ("schedule", one.schedule != other.schedule),
-        ("limits", one.limits != other.limits),
-        ("lease", one.lease != other.lease),
-        ("fenced", one.fenced != other.fenced),
-        ("kv-prefixes", one.kv_prefixes != other.kv_prefixes),
-    ];
-    let differing = keys.into_iter().filter(|&(_, differs)| differs);
-    differing.map(|(key, _)| key).collect()
+/// The keys of a settings file in which two records differ. A built-in plugin's file has no grants.
+fn differing(one: &Record, other: &Record) -> Vec<String> {
+    let (one, other) = (json!(one.spec), json!(other.spec));
+    let mut keys = Vec::new();
+    for (key, value) in one.as_object().into_iter().flatten() {
+        if key != "grants" && *value != other[key] {
+            keys.push(key.replace('_', "-"));
+        }
+    }
+    keys
 }
 
 /// The built-in plugins as a node with these would run them, after the revisions in `state`.
