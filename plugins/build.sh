@@ -105,7 +105,7 @@ build aedile-scrub scrub.wasm
 build aedile-retention retention.wasm
 build aedile-multipart multipart.wasm
 build aedile-versions versions.wasm
-build aedile-backup backup.wasm
+build aedile-backup-job backup.wasm
 build aedile-parts parts.wasm
 build aedile-row-ttl row_ttl.wasm
 build aedile-sql-job sql.wasm

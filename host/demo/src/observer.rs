@@ -42,6 +42,7 @@ async fn record_changes(
     let mut nodes = BTreeMap::new();
     for turn in 0_u32.. {
         tokio::select! {
+            biased;
             // The pipe also closes if the driver is killed.
             _ = stdin.read(&mut byte) => break,
             () = clock.sleep(POLL_INTERVAL) => {}

@@ -105,6 +105,7 @@ impl Scenario<'_> {
             let mut work = std::pin::pin!(self.writer.request(request));
             loop {
                 tokio::select! {
+                    biased;
                     done = &mut work => break done?,
                     () = self.monitor.clock.sleep(POLL_INTERVAL) => self.monitor.show().await?,
                 }

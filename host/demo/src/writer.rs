@@ -55,6 +55,7 @@ pub async fn write(root: &Path, clock: SharedClock) -> anyhow::Result<()> {
     let mut busy = false;
     loop {
         let request = tokio::select! {
+            biased;
             line = requests.next_line() => match line? {
                 Some(line) => serde_json::from_str(&line).context("invalid request")?,
                 None => break,
