@@ -152,12 +152,13 @@ impl Fields {
         fields.try_into().ok().map(Self)
     }
 
-    /// The expression in the plain syntax that `croner` reads. A stored schedule may also have `?` or a
-    /// `+` in any field, and its weekdays `N/STEP` reach to Sunday as 7. A weekday `L` matches no day.
+    /// The expression in the plain syntax that `croner` reads. A stored schedule may also have a name,
+    /// `?` or `+` in any field, and its weekdays `N/STEP` reach to Sunday as 7. A weekday `L` matches no day.
     pub(super) fn plain(&self) -> String {
         let mut plain = self.clone();
         for field in Field::ALL {
-            let text = field.with_numbers(&self[field]).replace('?', "*");
+            let text = Field::Month.with_numbers(&Field::Weekday.with_numbers(&self[field]));
+            let text = text.replace('?', "*");
             let items = text.split(',').map(|item| field.plain_item(item));
             plain[field] = Vec::from_iter(items).join(",");
         }
