@@ -37,7 +37,7 @@ pub fn configured(mut configure: impl FnMut(&str, &mut JobSpec)) -> Vec<Builtin>
 }
 
 /// Returns the plugins that [need configuration](crate::Plugin::needs_config), and the modules of
-/// the built-in jobs. Pass them as `RuntimeOptions::standby` to let operators start them by command.
+/// the built-in jobs. Pass them as `Services::standby` to let operators start them by command.
 pub fn standby() -> Vec<Builtin> {
     let unloaded = PLUGINS
         .iter()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aedile_control::model::trash::Delays;
 use aedile_control::node::listings::Listings;
-use aedile_control::{NodeConfig, ProposedConfigs, RuntimeOptions, builtin_record};
+use aedile_control::{Builtin, NodeConfig, ProposedConfigs, RuntimeOptions, builtin_record};
 use aedile_state::State;
 
 use crate::databases::DatabaseAccess;
@@ -14,7 +14,7 @@ use crate::http::{HttpAccess, Outbound};
 use crate::picomq::PicomqApi;
 use crate::secrets::SecretAccess;
 
-/// A node's outside services. The default has none.
+/// What a node offers to jobs: outside services, and built-in modules. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Services {
     /// Where to send trims and deletes by name. Without it, trims are appended to the log: see
@@ -26,6 +26,10 @@ pub struct Services {
     pub databases: DatabaseAccess,
     /// The secrets that plugins may read.
     pub secrets: SecretAccess,
+    /// Built-in modules that are loaded only for a revision that configures them or one of their
+    /// instances; their own settings are only compared with it. Such a revision has a `version`. One
+    /// without it depends on the node's configuration, so that a job disabled there stays stopped.
+    pub standby: Vec<Builtin>,
 }
 
 /// What a preflight or a plugin test takes for granted, because it need not run on a node. The default
@@ -90,7 +94,7 @@ impl Services {
             ("picomq-url", api.map(|api| api.url().to_string())),
         ];
         let mut plugins = BTreeMap::new();
-        for builtin in &options.standby {
+        for builtin in &self.standby {
             if !builtin.settings.config.is_empty() {
                 let mut record = builtin_record(builtin.settings.clone(), Vec::new());
                 record.spec.enabled = false;
@@ -109,6 +113,11 @@ impl Services {
             listings: self.listings(),
             ..NodeConfig::default()
         }
+    }
+
+    /// Whether these bytes are one of the [built-in modules](Self::standby) that run by command.
+    pub fn is_standby(&self, module: &[u8]) -> bool {
+        self.standby.iter().any(|builtin| *builtin.bytes == *module)
     }
 
     /// The jobs for which each kind of service is listed.

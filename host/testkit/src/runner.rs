@@ -53,8 +53,7 @@ pub fn test_scenario<'a>(
 ) -> BoxFuture<'a, Result<TestReport, TrialError>> {
     Box::pin(async move {
         let mut runner = Runner::in_scenario(environment, subject, scenario).await?;
-        Arc::make_mut(&mut runner.loaded).is_builtin =
-            environment.options.is_standby(&subject.bytes);
+        Arc::make_mut(&mut runner.loaded).is_builtin = services.is_standby(&subject.bytes);
         Ok(runner.with_services(services.clone()).run(attacks).await)
     })
 }

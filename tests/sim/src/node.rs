@@ -429,7 +429,7 @@ async fn start(
     let mut services = Services::default();
     if plan.setup.is_some() {
         options.reject_wait = Duration::from_secs(5);
-        options.standby = aedile_builtins::standby();
+        services.standby = aedile_builtins::standby();
         // A plugin's stream prefixes are checked only if an API is configured. It is never called.
         static API: LazyLock<PicomqApi> =
             LazyLock::new(|| PicomqApi::new("http://127.0.0.1:1", None).expect("a valid URL"));

@@ -59,7 +59,6 @@ fn node_settings(config: &Config) -> NodeSettings {
     node.runtime = runtime_options(config).unwrap_or_else(|_| RuntimeOptions {
         contends: !config.switch(settings::NO_LEASE).unwrap_or(false),
         builtins: builtins::configured(config).unwrap_or_default(),
-        standby: config.standby(),
         gc: config.gc().unwrap_or_default(),
         plugin_dir: config.plugin_dir().unwrap_or_default(),
         min_age: config.min_age().ok().flatten().unwrap_or_default(),

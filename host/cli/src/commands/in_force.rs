@@ -12,7 +12,6 @@ use crate::{builtins, output};
 pub(super) fn own_plugins(config: &Config) -> NodeConfig {
     let options = RuntimeOptions {
         builtins: builtins::configured_leniently(config),
-        standby: config.standby(),
         gc: config.gc().unwrap_or_default(),
         ..RuntimeOptions::default()
     };

@@ -53,7 +53,6 @@ pub(crate) fn runtime_options(config: &Config) -> anyhow::Result<RuntimeOptions>
         contends: !config.switch(settings::NO_LEASE)?,
         version: version::NUMBER.to_owned(),
         builtins: builtins::configured(config)?,
-        standby: config.standby(),
         plugin_dir: config.plugin_dir()?,
         trust: config.trust()?,
         stop_file: config.stop_file(),

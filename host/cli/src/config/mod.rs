@@ -351,7 +351,7 @@ impl Config {
     }
 
     /// The built-in modules that run by command, with their settings in the file.
-    pub(crate) fn standby(&self) -> Vec<Builtin> {
+    fn standby(&self) -> Vec<Builtin> {
         let mut standby = aedile_builtins::standby();
         for builtin in &mut standby {
             builtin.settings = self.plugin(&builtin.name);
@@ -365,6 +365,7 @@ impl Config {
             picomq: self.picomq()?,
             secrets: SecretAccess::new(self.secret_entries()?),
             http: self.http()?,
+            standby: self.standby(),
             ..Services::default()
         })
     }

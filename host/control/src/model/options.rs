@@ -118,10 +118,6 @@ pub struct RuntimeOptions {
     pub contends: bool,
     /// Plugins that ship inside the binary.
     pub builtins: Vec<Builtin>,
-    /// Built-in modules that are loaded only for a revision that configures them or one of their
-    /// instances; their own settings are only compared with it. Such a revision has a `version`. One
-    /// without it depends on the node's configuration, so that a job disabled there stays stopped.
-    pub standby: Vec<Builtin>,
     /// The jobs to which a single pass is limited. If there are none, it runs all.
     pub only_jobs: Vec<String>,
     /// Directory to watch for plugin files. Default: none.
@@ -178,7 +174,6 @@ impl Default for RuntimeOptions {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             contends: true,
             builtins: Vec::new(),
-            standby: Vec::new(),
             only_jobs: Vec::new(),
             plugin_dir: None,
             trust: Trust::default(),
@@ -208,11 +203,6 @@ impl RuntimeOptions {
             .iter()
             .map(|builtin| builtin.name.clone())
             .collect()
-    }
-
-    /// Whether these bytes are one of the [built-in modules](Self::standby) that run by command.
-    pub fn is_standby(&self, module: &[u8]) -> bool {
-        self.standby.iter().any(|builtin| *builtin.bytes == *module)
     }
 
     /// Check every range.

@@ -107,7 +107,6 @@ impl<'a> Preflights<'a> {
                 orphans: cluster.orphans,
                 ..GcOptions::default()
             },
-            standby: aedile_builtins::standby(),
             ..RuntimeOptions::default()
         };
         let parts = PreflightParts::new(
@@ -122,6 +121,7 @@ impl<'a> Preflights<'a> {
             databases: cluster.databases.clone(),
             http: cluster.http.clone(),
             secrets: cluster.secrets.clone(),
+            standby: aedile_builtins::standby(),
         };
         let tried = preflight_with(
             candidate,

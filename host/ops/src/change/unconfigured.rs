@@ -47,7 +47,7 @@ pub(crate) async fn configure(
     };
     if record.version.is_empty() {
         editor.check_name_is_free().await?;
-        // See `RuntimeOptions::standby`.
+        // See `Services::standby`.
         record.version = cluster.engine()?.inspect(module)?.manifest.version;
     }
     let mut builtin = Builtin {

@@ -129,7 +129,7 @@ pub(super) async fn check(
 
 /// The cluster's listing, with the plugins that this node would enable.
 fn own_listing(node: &NodeSettings, view: &View) -> Listing {
-    let builtins = in_force::builtins(&node.runtime.builtins, &node.runtime.standby, &view.state);
+    let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, &view.state);
     let enabled = builtins.iter().filter(|builtin| builtin.settings.enabled);
     Listing::of(&view.state).with_plugins(enabled.map(|builtin| builtin.name.as_str()))
 }
@@ -280,7 +280,7 @@ async fn settings(node: &NodeSettings, reader: &Reader, view: &View, findings: &
         }
         Err(error) => findings.warn(TOPIC, format!("the nodes are unknown: {error}"), ""),
     }
-    let builtins = in_force::builtins(&node.runtime.builtins, &node.runtime.standby, state);
+    let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
     for builtin in builtins.iter().filter(|builtin| builtin.settings.enabled) {
         findings.ok(TOPIC, in_force::describe_builtin(builtin, state));
     }

@@ -89,7 +89,7 @@ pub(super) async fn check(
     if mode.has_streams() {
         super::wal::check(node.wal.as_ref(), reader, state, store, findings).await;
     }
-    let builtins = in_force::builtins(&node.runtime.builtins, &node.runtime.standby, state);
+    let builtins = in_force::builtins(&node.runtime.builtins, &node.services.standby, state);
     let archives = super::any_requests(&builtins, scheduler::BACKUP_GRANT);
     match Box::pin(backups(store, reader, view, compared, archives, findings)).await {
         Ok(()) => {}

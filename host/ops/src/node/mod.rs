@@ -67,12 +67,14 @@ impl Node {
             runtime: RuntimeOptions {
                 node: name.to_owned(),
                 builtins: aedile_builtins::defaults(),
-                standby: aedile_builtins::standby(),
                 ..RuntimeOptions::default()
             },
             engine: EngineOptions::default(),
             compile: Default::default(),
-            services: Services::default(),
+            services: Services {
+                standby: aedile_builtins::standby(),
+                ..Services::default()
+            },
             log: LogOptions {
                 node: name.to_owned(),
                 ..LogOptions::default()

@@ -160,7 +160,7 @@ pub fn builtins(
     services: &Services,
     state: &State,
 ) -> Result<Vec<String>, Error> {
-    let builtins = in_force::builtins(&options.builtins, &options.standby, state);
+    let builtins = in_force::builtins(&options.builtins, &services.standby, state);
     let route = match services.picomq {
         Some(_) => TrimRoute::Api,
         None => TrimRoute::Log,

@@ -137,7 +137,7 @@ async fn load_and_tick(
         ..candidate.settings
     };
     let origin = Origin::Other("preflight".to_owned());
-    let is_builtin = options.is_standby(&candidate.bytes);
+    let is_builtin = services.is_standby(&candidate.bytes);
     let mut loaded = load(
         &engine,
         candidate.bytes,

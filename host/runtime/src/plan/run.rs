@@ -108,7 +108,7 @@ fn dry_run<'a>(
         let origin = DeploySource {
             state: &run.tasks.guards.backend.latest().state,
             store,
-            standby: &options.standby,
+            standby: &services.standby,
             bound: load_timeout(&engine),
             follows: false,
         };

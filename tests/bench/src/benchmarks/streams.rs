@@ -89,7 +89,7 @@ impl Cluster {
         let storage = format!("-2@file://{}", self.files.path().display()).parse()?;
         let mut node = Node::new("bench", self.url.clone(), storage);
         let builtins = &mut node.runtime.builtins;
-        builtins.append(&mut node.runtime.standby);
+        builtins.append(&mut node.services.standby);
         builtins.retain(|builtin| builtin.name == plugin);
         if plugin == "retention" {
             let rule =

@@ -152,7 +152,6 @@ pub(super) async fn prepare(
                 confirm_empty_store: config.switch(settings::CONFIRM_EMPTY_STORE)?,
                 gc: config.gc()?,
                 quotas: config.quotas()?,
-                standby: config.standby(),
                 ..RuntimeOptions::default()
             },
         },

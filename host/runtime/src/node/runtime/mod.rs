@@ -69,7 +69,7 @@ impl Runtime {
     ) -> BoxFuture<'static, Result<RuntimeHandle, RuntimeError>> {
         Box::pin(async move {
             survive_losses(&parts.log, lacks_decisions);
-            let opened = open(&options, &parts, Lifetime::Node).await;
+            let opened = open(&options, &parts, &services, Lifetime::Node).await;
             let (sources, set) = match opened {
                 Ok(opened) => opened,
                 Err(error) => {
@@ -174,7 +174,7 @@ pub fn run_pass(
     stop: CancellationToken,
 ) -> LocalBoxFuture<'static, Result<PassReport, RuntimeError>> {
     Box::pin(async move {
-        let set = match open(&options, &parts, Lifetime::Pass).await {
+        let set = match open(&options, &parts, &services, Lifetime::Pass).await {
             Ok((_, set)) => set,
             Err(error) => {
                 close(parts.keeper, parts.log).await;
@@ -205,6 +205,7 @@ enum Lifetime {
 async fn open(
     options: &RuntimeOptions,
     parts: &Parts,
+    services: &Services,
     lifetime: Lifetime,
 ) -> Result<(Sources, JobSet), RuntimeError> {
     options.validate()?;
@@ -218,7 +219,7 @@ async fn open(
     let origin = DeploySource {
         state: &state,
         store: parts.store.clone(),
-        standby: &options.standby,
+        standby: &services.standby,
         bound: match lifetime {
             // Plugins that take longer continue loading in the background.
             Lifetime::Node => options.catch_up,
