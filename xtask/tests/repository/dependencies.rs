@@ -6,24 +6,57 @@ use std::process::Command;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 use xtask::{root, text};
 
-/// The host crates by layer. A crate may depend only on those of earlier layers, and must be listed.
-const LAYERS: &[&[&str]] = &[
-    &["aedile-clock", "aedile-state", "aedile-tls"],
-    &[
-        "aedile-connect",
-        "aedile-storage",
-        "aedile-engine",
-        "aedile-supply",
-    ],
-    &["aedile-app-db", "aedile-log", "aedile-lease"],
-    &["aedile-control"],
-    &["aedile-backup", "aedile-outbound", "aedile-builtins"],
-    &["aedile-guard"],
-    &["aedile-picomq"],
-    &["aedile-runtime"],
-    &["aedile-ops", "aedile-testkit"],
-    &["aedile-admin", "aedile-demo"],
-    &["aedile"],
+/// The host crates that each host crate may depend on, without `aedile-`. Every crate must be listed.
+const MAY_SEE: [(&str, &str); 22] = [
+    ("aedile-clock", ""),
+    ("aedile-state", ""),
+    ("aedile-tls", ""),
+    ("aedile-connect", "clock tls"),
+    ("aedile-storage", "clock tls"),
+    ("aedile-engine", "clock"),
+    ("aedile-supply", "clock tls"),
+    ("aedile-app-db", "clock connect"),
+    ("aedile-log", "clock connect state"),
+    ("aedile-lease", "clock connect"),
+    (
+        "aedile-control",
+        "clock engine lease log state storage supply",
+    ),
+    ("aedile-builtins", "control"),
+    ("aedile-backup", "clock control log state storage"),
+    (
+        "aedile-outbound",
+        "app-db clock connect control engine log state storage tls",
+    ),
+    (
+        "aedile-guard",
+        "app-db backup clock control engine lease log outbound state storage",
+    ),
+    ("aedile-picomq", "clock control guard log state storage"),
+    (
+        "aedile-runtime",
+        "app-db backup clock control engine guard lease log outbound picomq state storage supply",
+    ),
+    (
+        "aedile-testkit",
+        "app-db clock connect control engine guard log outbound picomq runtime state storage",
+    ),
+    (
+        "aedile-ops",
+        "app-db backup builtins clock connect control engine guard lease log outbound picomq runtime state storage supply",
+    ),
+    (
+        "aedile-admin",
+        "app-db backup clock control engine lease log ops picomq runtime state",
+    ),
+    (
+        "aedile-demo",
+        "builtins clock control lease log ops picomq state storage",
+    ),
+    (
+        "aedile",
+        "admin backup builtins clock connect control demo engine lease log ops outbound picomq runtime state storage supply testkit tls",
+    ),
 ];
 
 /// A dependency and the only crates of the host that may have it directly.
@@ -117,22 +150,20 @@ fn crates_depend_only_on_lower_layers() {
     let direct = direct(&metadata);
     let members = metadata.workspace_packages().into_iter();
     let ours: BTreeSet<_> = members.map(|package| package.name.to_string()).collect();
+    let may_see = BTreeMap::from(MAY_SEE);
+    assert_eq!(
+        Vec::from_iter(direct.keys()),
+        Vec::from_iter(may_see.keys())
+    );
     for (name, dependencies) in &direct {
         for dependency in dependencies.intersection(&ours) {
+            let mut allowed = may_see[name.as_str()].split(' ');
             assert!(
-                layer(dependency) < layer(name),
+                allowed.any(|allowed| *dependency == format!("aedile-{allowed}")),
                 "{name} must not depend on {dependency}"
             );
         }
     }
-    let mut listed = LAYERS.concat();
-    listed.sort_unstable();
-    assert_eq!(Vec::from_iter(direct.keys()), listed);
-}
-
-fn layer(name: &str) -> usize {
-    let found = LAYERS.iter().position(|layer| layer.contains(&name));
-    found.unwrap_or_else(|| panic!("add {name} to LAYERS in {}", file!()))
 }
 
 #[test]
@@ -196,7 +227,7 @@ fn plugins_do_not_depend_on_host_crates() {
         names.contains(&"aedile-plugin"),
         "the lock is that of the guests"
     );
-    for host in LAYERS.concat() {
+    for (host, _) in MAY_SEE {
         assert!(!names.contains(&host), "a guest reaches {host}");
     }
 }
