@@ -176,11 +176,7 @@ impl Engine {
     /// Fails if the module is invalid or exceeds the [`EngineOptions`]. The operator's
     /// grants are not checked.
     pub fn inspect(&self, bytes: &[u8]) -> Result<Inspection, LoadError> {
-        let digest = load::digest(bytes);
-        self.shared.modules.describe(&digest, || {
-            let validated = load::validate(bytes, digest.clone(), &self.shared.options)?;
-            Ok(validated.inspection)
-        })
+        inspect(&self.shared, bytes, &load::digest(bytes))
     }
 
     /// Validates, compiles and links a module without running any of its code. Recently
@@ -260,7 +256,7 @@ async fn compile(
         move || {
             // A compilation that times out keeps running, so it keeps its permit and turn.
             let _permit = permit;
-            match build(&shared, &bytes, digest, &grants) {
+            match build(&shared, &bytes, &digest, &grants) {
                 // The next caller may have the grant.
                 Err(error @ LoadError::NotGranted { .. }) => Err(error),
                 built => turn.finish(built.inspect(|module| shared.modules.insert(module))),
@@ -273,29 +269,29 @@ async fn compile(
     })
 }
 
+/// Validates a module, unless that has been done.
+fn inspect(shared: &Shared, bytes: &[u8], digest: &str) -> Result<Inspection, LoadError> {
+    shared.modules.describe(digest, || {
+        load::validate(bytes, digest.to_owned(), &shared.options)
+    })
+}
+
 fn build(
     shared: &Shared,
     bytes: &[u8],
-    digest: String,
+    digest: &str,
     grants: &Grants,
 ) -> Result<Arc<CompiledModule>, LoadError> {
-    let validated = load::validate(bytes, digest, &shared.options)?;
-    validated.inspection.check_grants(grants)?;
-    let component = shared.compiler.compile(
-        &shared.wasm,
-        &validated.inspection.digest,
-        &validated.component,
-    )?;
+    let inspection = inspect(shared, bytes, digest)?;
+    inspection.check_grants(grants)?;
+    let component = shared.compiler.compile(&shared.wasm, bytes, &inspection)?;
     // Linking type-checks every import and export.
     let pre = shared
         .linker
         .instantiate_pre(&component)
         .and_then(PluginPre::new)
         .map_err(|error| load::mismatch(&error))?;
-    Ok(Arc::new(CompiledModule {
-        inspection: validated.inspection,
-        pre,
-    }))
+    Ok(Arc::new(CompiledModule { inspection, pre }))
 }
 
 pub(crate) fn config(count_fuel: bool) -> wasmtime::Config {

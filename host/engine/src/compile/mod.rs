@@ -10,6 +10,7 @@ use wasmtime::component::Component;
 
 use self::disk::DiskCache;
 use crate::error::LoadError;
+use crate::load::{Inspection, component};
 use crate::text::sanitize;
 
 /// From this size on, a module is compiled in a child process and is not kept after its last use.
@@ -70,13 +71,14 @@ impl Compiler {
         }
     }
 
-    /// Returns the compiled component of the module with this digest. Blocks.
+    /// Returns the compiled component of a validated module. Blocks.
     pub(crate) fn compile(
         &self,
         wasm: &wasmtime::Engine,
-        digest: &str,
-        component: &[u8],
+        bytes: &[u8],
+        inspection: &Inspection,
     ) -> Result<Component, LoadError> {
+        let digest = &inspection.digest;
         let entry = self.disk.as_ref().and_then(|disk| disk.entry(wasm, digest));
         if let Some(cached) = entry
             .as_ref()
@@ -84,6 +86,7 @@ impl Compiler {
         {
             return Ok(cached);
         }
+        let component = &component(bytes, inspection.kind)?;
         let in_child = match &self.program {
             Some(program) if component.len() >= LARGE_BYTES => {
                 child::compile(program, self.count_fuel, component)

@@ -53,12 +53,6 @@ pub struct Inspection {
     pub minimum_memory: u64,
 }
 
-/// A module that passed validation.
-pub(crate) struct Validated<'a> {
-    pub(crate) inspection: Inspection,
-    pub(crate) component: Cow<'a, [u8]>,
-}
-
 impl Inspection {
     /// Checks that every import is granted.
     pub(crate) fn check_grants(&self, grants: &Grants) -> Result<(), LoadError> {
@@ -75,11 +69,11 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
 }
 
 /// Runs all checks that do not require compilation.
-pub(crate) fn validate<'a>(
-    bytes: &'a [u8],
+pub(crate) fn validate(
+    bytes: &[u8],
     digest: String,
     options: &EngineOptions,
-) -> Result<Validated<'a>, LoadError> {
+) -> Result<Inspection, LoadError> {
     if bytes.len() > options.module_bytes {
         return Err(LoadError::TooLarge {
             size: bytes.len(),
@@ -88,11 +82,11 @@ pub(crate) fn validate<'a>(
     }
     let kind = kind(bytes)?;
     let uploaded = Scan::of(bytes, options)?;
-    let (component, scan) = match kind {
-        Kind::Component => (Cow::Borrowed(bytes), None),
+    let (component_size, scan) = match kind {
+        Kind::Component => (bytes.len(), None),
         Kind::Core => {
             let (wrapped, scan) = wrap::wrap(bytes, &uploaded, options)?;
-            (Cow::Owned(wrapped), Some(scan))
+            (wrapped.len(), Some(scan))
         }
     };
     let world = world::check(scan.as_ref().unwrap_or(&uploaded))?;
@@ -108,20 +102,24 @@ pub(crate) fn validate<'a>(
     {
         return Err(LoadError::NotRequested { grant: *grant });
     }
-    let inspection = Inspection {
+    Ok(Inspection {
         digest,
         kind,
         size: bytes.len(),
-        component_size: component.len(),
+        component_size,
         world: world.version,
         imports: world.grants,
         functions: world.functions,
         manifest,
         minimum_memory: uploaded.memory,
-    };
-    Ok(Validated {
-        inspection,
-        component,
+    })
+}
+
+/// The component to compile for a module that has passed [`validate`].
+pub(crate) fn component(bytes: &[u8], kind: Kind) -> Result<Cow<'_, [u8]>, LoadError> {
+    Ok(match kind {
+        Kind::Component => Cow::Borrowed(bytes),
+        Kind::Core => Cow::Owned(wrap::encode(bytes)?),
     })
 }
 

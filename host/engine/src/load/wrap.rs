@@ -17,7 +17,8 @@ pub(super) fn wrap(
     scan: &Scan,
     options: &EngineOptions,
 ) -> Result<(Vec<u8>, Scan), LoadError> {
-    let component = encode(module, scan)?;
+    check(scan)?;
+    let component = encode(module)?;
     match Scan::of(&component, options) {
         Ok(scan) => Ok((component, scan)),
         // The module itself is valid, so its metadata is at fault.
@@ -26,7 +27,7 @@ pub(super) fn wrap(
     }
 }
 
-fn encode(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
+fn check(scan: &Scan) -> Result<(), LoadError> {
     if let Some((namespace, name)) = scan
         .core_imports
         .iter()
@@ -42,6 +43,11 @@ fn encode(module: &[u8], scan: &Scan) -> Result<Vec<u8>, LoadError> {
     for metadata in &scan.metadata {
         metadata::check(metadata)?;
     }
+    Ok(())
+}
+
+/// Converts a module that [`check`] has accepted.
+pub(super) fn encode(module: &[u8]) -> Result<Vec<u8>, LoadError> {
     // The encoder expects toolchain output and may panic on malicious input.
     let encoded = std::panic::catch_unwind(|| {
         ComponentEncoder::default()
