@@ -12,6 +12,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use aedile_engine::MANIFEST_SECTION;
 use wit_component::StringEncoding;
@@ -174,9 +175,25 @@ fn rest(text: &str) -> String {
 /// # Panics
 /// If the WIT files cannot be read, or a change changes nothing.
 pub fn embed(module: &mut Vec<u8>, changes: &[(&str, &str)]) {
+    static UNCHANGED: LazyLock<Vec<u8>> = LazyLock::new(|| metadata_section(&[]));
+    match changes {
+        [] => module.extend_from_slice(&UNCHANGED),
+        _ => module.extend(metadata_section(changes)),
+    }
+}
+
+fn metadata_section(changes: &[(&str, &str)]) -> Vec<u8> {
     let (resolve, world) = world(changes);
-    wit_component::embed_component_metadata(module, &resolve, world, StringEncoding::UTF8, false)
-        .expect("metadata that can be encoded");
+    let mut section = Vec::new();
+    wit_component::embed_component_metadata(
+        &mut section,
+        &resolve,
+        world,
+        StringEncoding::UTF8,
+        false,
+    )
+    .expect("metadata that can be encoded");
+    section
 }
 
 /// The world `plugin` of the WIT files, with text substitutions.
