@@ -14,11 +14,13 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     if let Ok(millis) = text.parse() {
         return Some(millis);
     }
-    let millis = with_offset(text).or_else(|| without_offset(text))?;
-    (millis >= 0).then_some(millis)
+    let millis = with_offset(text).or_else(|| without_offset(text));
+    millis.filter(|millis| *millis >= 0)
 }
 
 const FORMATS: [&str; 2] = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
+/// `+05` or `+05:30`, and `+0530`.
+const OFFSETS: [&str; 2] = ["%:::z", "%z"];
 
 fn normalized(text: &str) -> String {
     text.trim()
@@ -28,11 +30,15 @@ fn normalized(text: &str) -> String {
 }
 
 fn with_offset(text: &str) -> Option<i64> {
-    let text = normalized(text)
-        .replace(" Z", "Z")
-        .replace(" +", "+")
-        .replace(" -", "-");
-    Some(text.parse::<Timestamp>().ok()?.as_millisecond())
+    let text = normalized(text).replace('Z', "+00");
+    for format in FORMATS {
+        for offset in OFFSETS {
+            if let Ok(time) = Timestamp::strptime(format!("{format} {offset}"), &text) {
+                return Some(time.as_millisecond());
+            }
+        }
+    }
+    None
 }
 
 /// Reads the time as UTC.
@@ -103,6 +109,8 @@ mod tests {
             ("2026-12-31 04:00:00 -0500", 0),
             ("2026-12-31 09:00 UTC", 0),
             ("2026-12-31T09:00Z", 0),
+            ("2026-12-31 9:00 +00", 0),
+            ("2026-12-31 9:00", 0),
             ("2026-12-31T09:01", 60_000),
             (" 2026-12-31 09:00:01 ", 1000),
         ] {
@@ -114,6 +122,7 @@ mod tests {
             "2026-12-31 09:00 CET",
             "2026-02-30 09:00",
             "26-12-31 09:00",
+            "2026-12-31 09-10",
         ] {
             assert_eq!(parse_timestamp(text), None, "{text}");
         }

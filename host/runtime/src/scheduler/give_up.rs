@@ -59,8 +59,12 @@ pub(super) async fn give_up(
 /// What to add if one entry stands for several cron times.
 fn covered_times(schedule: &RecordedSchedule, loaded: &LoadedJob) -> Option<String> {
     let (first, last) = schedule.covered_times(loaded)?;
-    let first = Timestamp::from_millisecond(first.0).ok()?;
-    let last = Timestamp::from_millisecond(last.0).ok()?;
+    let first = Timestamp::from_millisecond(first.0)
+        .ok()?
+        .strftime("%F %T UTC");
+    let last = Timestamp::from_millisecond(last.0)
+        .ok()?
+        .strftime("%F %T UTC");
     Some(format!(
         " (this entry stands for all cron times from {first} to {last})"
     ))
