@@ -80,7 +80,11 @@ impl ClusterCache {
 
     /// The index of a row that has remained unapplied for a full poll interval, if any.
     pub(crate) fn overdue(&self, applied: u64) -> Option<u64> {
-        (self.due > applied).then_some(self.due)
+        if self.due > applied {
+            Some(self.due)
+        } else {
+            None
+        }
     }
 }
 

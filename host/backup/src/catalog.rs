@@ -84,7 +84,10 @@ impl Catalog for Reader {
 /// whose catalog size is that of its parts, and where no size was committed.
 pub fn stored_size(state: &State, id: ObjectId) -> Option<u64> {
     let object = state.object(id)?;
-    (object.size > 0 && !is_composite(object.attributes)).then_some(object.size)
+    if object.size == 0 || is_composite(object.attributes) {
+        return None;
+    }
+    Some(object.size)
 }
 
 fn sizes(state: &State, ids: &[ObjectId]) -> Sizes {

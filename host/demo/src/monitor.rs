@@ -31,12 +31,12 @@ impl Lease {
         if self.left.is_zero() {
             return None;
         }
-        let holds = |name: &str| {
-            self.holder
-                .strip_prefix(name)
-                .is_some_and(|rest| rest.starts_with('-'))
-        };
-        nodes.into_iter().find(|name| holds(name))
+        nodes.into_iter().find(|name| self.is_held_by(name))
+    }
+
+    fn is_held_by(&self, node: &str) -> bool {
+        let rest = self.holder.strip_prefix(node);
+        rest.is_some_and(|rest| rest.starts_with('-'))
     }
 }
 
@@ -177,5 +177,18 @@ impl Monitor {
             self.show().await?;
             self.clock.sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Waits for a condition, and returns whether it was met in time.
+    pub(crate) async fn wait_until(
+        &mut self,
+        what: &str,
+        bound: Duration,
+        mut is_met: impl AsyncFnMut(&Self) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<bool> {
+        let met = self.wait(what, bound, async |monitor| {
+            Ok(is_met(monitor).await?.then_some(()))
+        });
+        Ok(met.await?.is_some())
     }
 }

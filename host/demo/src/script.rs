@@ -164,10 +164,10 @@ impl Scenario<'_> {
     /// Waits for the initial marks to be cleaned.
     async fn first_drain(&mut self) -> anyhow::Result<()> {
         self.monitor
-            .wait(
+            .wait_until(
                 "the destroyed queue to drain",
                 STEP_TIMEOUT,
-                async |monitor| Ok((monitor.state().counts().marks <= 1).then_some(())),
+                async |monitor| Ok(monitor.state().counts().marks <= 1),
             )
             .await?;
         self.monitor
@@ -293,12 +293,12 @@ impl Scenario<'_> {
         self.leader("a successor of the killed leader", self.ttl * 2)
             .await?;
         self.monitor
-            .wait(
+            .wait_until(
                 "the new leader to drain the queue",
                 STEP_TIMEOUT,
                 async |monitor| {
                     // The writer keeps adding marks, so the queue is never empty.
-                    Ok((monitor.state().counts().marks <= 16).then_some(()))
+                    Ok(monitor.state().counts().marks <= 16)
                 },
             )
             .await?;
@@ -312,20 +312,13 @@ impl Scenario<'_> {
         let seeded = format!("{SESSIONS}0");
         let gone = self
             .monitor
-            .wait(
+            .wait_until(
                 "the plugin to delete expired keys",
                 STEP_TIMEOUT,
-                async |monitor| {
-                    Ok(monitor
-                        .state()
-                        .kv_scan(&seeded, None)
-                        .next()
-                        .is_none()
-                        .then_some(()))
-                },
+                async |monitor| Ok(monitor.state().kv_scan(&seeded, None).next().is_none()),
             )
             .await?;
-        if gone.is_some() {
+        if gone {
             self.monitor
                 .progress
                 .good("the plugin has deleted the old session keys");
@@ -393,14 +386,14 @@ impl Scenario<'_> {
         self.request(Request::Rest).await?;
         self.monitor.linger(ABANDONED_TTL).await?;
         self.monitor
-            .wait(
+            .wait_until(
                 "the remaining work to finish",
                 STEP_TIMEOUT,
                 async |monitor| {
                     let now = monitor.now().await?;
                     let state = monitor.state();
                     let drained = state.counts().marks <= 1 && state.lapsed(now).next().is_none();
-                    Ok((drained && state.kv_scan(SESSIONS, None).next().is_none()).then_some(()))
+                    Ok(drained && state.kv_scan(SESSIONS, None).next().is_none())
                 },
             )
             .await?;

@@ -95,7 +95,8 @@ impl Grant {
         static GRANTS: LazyLock<Vec<Option<Grant>>> =
             LazyLock::new(|| FUNCTIONS.iter().map(Grant::of_row).collect());
         let rows = FUNCTIONS.iter().zip(GRANTS.iter());
-        rows.filter_map(move |(row, grant)| (*grant == Some(self)).then_some(row))
+        rows.filter(move |(_, grant)| **grant == Some(self))
+            .map(|(row, _)| row)
     }
 
     /// Whether an operator must limit the grant to prefixes of names or keys.

@@ -248,26 +248,11 @@ fn check_version(version: &str) -> Result<(), ManifestError> {
         None => (rest, None),
     };
     let numbers: Vec<&str> = core.split('.').collect();
-    let number = |text: &&str| {
-        !text.is_empty()
-            && text.bytes().all(|byte| byte.is_ascii_digit())
-            && (text.len() == 1 || !text.starts_with('0'))
-    };
-    let words = |text: Option<&str>| {
-        text.is_none_or(|text| {
-            text.split('.').all(|word| {
-                !word.is_empty()
-                    && word
-                        .bytes()
-                        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-            })
-        })
-    };
     let valid = version.len() <= 64
         && numbers.len() == 3
-        && numbers.iter().all(number)
-        && words(pre)
-        && words(build);
+        && numbers.into_iter().all(is_version_number)
+        && pre.is_none_or(is_version_suffix)
+        && build.is_none_or(is_version_suffix);
     if valid {
         return Ok(());
     }
@@ -278,6 +263,19 @@ fn check_version(version: &str) -> Result<(), ManifestError> {
             crate::text::sanitize_to(version, 64)
         ),
     ))
+}
+
+fn is_version_number(text: &str) -> bool {
+    !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_digit())
+        && (text.len() == 1 || !text.starts_with('0'))
+}
+
+fn is_version_suffix(text: &str) -> bool {
+    text.split('.').all(|word| {
+        let mut bytes = word.bytes();
+        !word.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    })
 }
 
 /// Parses an unambiguous duration of at most 366 days.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aedile_clock::{SharedClock, SystemClock};
 use aedile_control as control;
 use aedile_control::{
-    Action, Builtin, ModuleRef, OrphanOptions, Record, StoredModule, Versions, instance_of,
+    Action, Builtin, JobSpec, ModuleRef, OrphanOptions, Record, StoredModule, Versions, instance_of,
 };
 use aedile_engine::{Engine, EngineOptions};
 use aedile_log::{
@@ -235,14 +235,12 @@ impl Cluster {
     /// The leader's settings for a built-in plugin that this cluster's configuration does not
     /// mention. A revision must start from what runs, not from the defaults.
     async fn leader_defaults(&self, log: &Log, name: &str) -> Result<Option<Record>, Error> {
-        let own = |builtins: &[Builtin]| {
-            let builtin = builtins.iter().find(|builtin| builtin.name == name);
-            builtin.map(|builtin| builtin.settings.clone())
-        };
         let Some(plugin) = aedile_builtins::find(name) else {
             return Ok(None);
         };
-        if own(&self.builtins) != own(&aedile_builtins::defaults()) {
+        if builtin_settings(&self.builtins, name)
+            != builtin_settings(&aedile_builtins::defaults(), name)
+        {
             return Ok(None);
         }
         let now = log.database_now().await?.0;
@@ -326,6 +324,11 @@ impl Cluster {
                 .or_else(|| job_module(name)),
         }
     }
+}
+
+fn builtin_settings<'a>(builtins: &'a [Builtin], name: &str) -> Option<&'a JobSpec> {
+    let builtin = builtins.iter().find(|builtin| builtin.name == name)?;
+    Some(&builtin.settings)
 }
 
 #[cfg(test)]

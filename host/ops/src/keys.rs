@@ -199,8 +199,10 @@ impl<'a> Keys<'a> {
             KeyChange::Set(key, value) => {
                 let key = self.full_key(&key)?;
                 self.check_size(&key, &value, nodes)?;
-                let differs = self.state.kv_get(&key) != Some(&value);
-                differs.then_some(Command::PutKv { key, value })
+                if self.state.kv_get(&key) == Some(&value) {
+                    return Ok(None);
+                }
+                Some(Command::PutKv { key, value })
             }
             KeyChange::Delete(key) => {
                 self.get(&key)?;
@@ -208,8 +210,10 @@ impl<'a> Keys<'a> {
                 Some(Command::DeleteKv { key })
             }
             KeyChange::SetVersion(version) => {
-                let differs = state_version(self.state, self.plugin) != version;
-                differs.then(|| put_state_version(self.plugin, version))
+                if state_version(self.state, self.plugin) == version {
+                    return Ok(None);
+                }
+                Some(put_state_version(self.plugin, version))
             }
         })
     }

@@ -258,7 +258,7 @@ fn s3(rest: &str) -> Result<(S3Location, bool), String> {
             return Err(format!("`{key}` is given twice"));
         }
         match key.as_str() {
-            "region" => location.region = (!value.is_empty()).then(|| value.clone()),
+            "region" => location.region = Some(value).filter(|region| !region.is_empty()),
             "endpoint" => location.endpoint = Some(endpoint(&value)?),
             "pathStyle" => location.path_style = boolean(&key, &value)?,
             "s3Express" => express = boolean(&key, &value)?,
@@ -302,7 +302,10 @@ fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
 /// The number of edits between what an operator has typed and a known name. `None` for a much
 /// longer text, whose distance is slow to compute and too large anyway.
 fn typo_distance(typed: &str, known: &str) -> Option<usize> {
-    (typed.chars().count() <= 2 * known.len()).then(|| strsim::damerau_levenshtein(typed, known))
+    if typed.chars().count() > 2 * known.len() {
+        return None;
+    }
+    Some(strsim::damerau_levenshtein(typed, known))
 }
 
 fn unknown_key(key: &str) -> String {

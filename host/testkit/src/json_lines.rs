@@ -67,13 +67,17 @@ pub(crate) fn headers(json: &str) -> Result<Vec<RecordHeader>, String> {
             |_| "`headers` must be an object, or a list of objects with `name` and `value`",
         )?,
     };
-    let decode = |header: ListedHeader| {
-        Ok(RecordHeader {
-            name: header.name,
-            value: bytes("value", header.value, header.value_b64)?,
-        })
-    };
-    listed.into_iter().map(decode).collect()
+    let mut headers = Vec::new();
+    for ListedHeader {
+        name,
+        value,
+        value_b64,
+    } in listed
+    {
+        let value = bytes("value", value, value_b64)?;
+        headers.push(RecordHeader { name, value });
+    }
+    Ok(headers)
 }
 
 /// A string gives its contents, null nothing, and any other value its JSON text as it was written.

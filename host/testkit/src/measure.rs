@@ -134,7 +134,12 @@ async fn measure_runs(
                 measured.unseen = answers.unseen(runner.loaded.is_builtin);
             }
             measured.boundary = boundary;
-            not_exercised = answers.not_exercised(measured.failed().then_some(&measured.text));
+            let failure = if measured.failed() {
+                Some(measured.text.as_str())
+            } else {
+                None
+            };
+            not_exercised = answers.not_exercised(failure);
         }
         peak = peak.max(ticked.usage.peak_memory);
         cpu.push(ticked.usage.cpu);
@@ -161,12 +166,6 @@ async fn measure_runs(
     measured.version = plugin.manifest().version.to_string();
     measured.digest = plugin.digest().to_owned();
     let limits = subject.settings.limits.applied();
-    let share = |what: &str, unit: &str, used: f64, limit: Option<f64>| Share {
-        what: what.to_owned(),
-        unit: unit.to_owned(),
-        used,
-        limit,
-    };
     measured.shares = vec![
         share("fuel", "instructions", measured.fuel as f64, None),
         share(
@@ -226,6 +225,15 @@ async fn measure_runs(
         ),
     ];
     Ok((measured, not_exercised))
+}
+
+fn share(what: &str, unit: &str, used: f64, limit: Option<f64>) -> Share {
+    Share {
+        what: what.to_owned(),
+        unit: unit.to_owned(),
+        used,
+        limit,
+    }
 }
 
 /// One tick of a new holder on the captured state.

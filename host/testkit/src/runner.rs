@@ -275,17 +275,9 @@ impl<'a> Runner<'a> {
             let backend = &ended.tasks.guards.backend;
             let (view, responses) =
                 backend.with_world(|world| (world.view.clone(), world.responses.clone()));
-            // A tick that is repeated gets the same responses again.
-            let repeating = |before: &TermTasks<Dry>| {
-                let mut world = before.guards.backend.world();
-                if let (Some(current), Some(earlier)) = (&mut world.responses, &responses) {
-                    current.rewind(earlier);
-                }
-                self.holder(world)
-            };
             let mut ticked = self.tick(&ended.tasks, &ended.journal, view.clone()).await;
             if fault == Fault::Double || fault == Fault::DoubleOne(number) {
-                ended.tasks = repeating(&ended.tasks);
+                ended.tasks = self.repeating(&ended.tasks, responses.as_ref());
                 let twin = self.tick(&ended.tasks, &ended.journal, view).await;
                 // It is right for the slower of two leaders to give way.
                 if !matches!(twin.status(), TickStatus::Retry(_)) {
@@ -299,7 +291,7 @@ impl<'a> Runner<'a> {
                 // Continue as a new leader. This applies after a lost response too, since
                 // the old leader may have deferred an object.
                 disturbed = true;
-                ended.tasks = repeating(&ended.tasks);
+                ended.tasks = self.repeating(&ended.tasks, responses.as_ref());
                 continue;
             }
             if let TickStatus::Retry(_) = ticked.status() {
@@ -315,7 +307,7 @@ impl<'a> Runner<'a> {
                 }
             }
             retries = 0;
-            if ticked.end.failure.is_some() || ticked.end.lost {
+            if ticked.end.failure.is_some() || ticked.end.is_lost() {
                 ended.failure = Some(format!("{}: {}", ticked.end.outcome, ticked.end.text));
                 return ended;
             }
@@ -353,6 +345,19 @@ impl<'a> Runner<'a> {
             "the plugin still reports more work after {TICKS} ticks"
         ));
         ended
+    }
+
+    /// A new leader that repeats a tick, and gets the responses from `earlier` on again.
+    fn repeating(
+        &self,
+        before: &TermTasks<Dry>,
+        earlier: Option<&Responses>,
+    ) -> Arc<TermTasks<Dry>> {
+        let mut world = before.guards.backend.world();
+        if let (Some(current), Some(earlier)) = (&mut world.responses, earlier) {
+            current.rewind(earlier);
+        }
+        self.holder(world)
     }
 
     async fn run(&self, most: usize) -> TestReport {
@@ -496,21 +501,15 @@ fn consumed(world: &World) -> Option<usize> {
 
 /// Every call with every way to stop it.
 fn points(trial: &Trial) -> Vec<(usize, Stop)> {
-    let calls = trial.sent.iter().enumerate();
-    calls
-        .flat_map(|(at, sent)| {
-            let half = (sent.items > 1).then_some(Stop::Half);
-            [
-                Some(Stop::Before),
-                half,
-                Some(Stop::After),
-                Some(Stop::AnswerLost),
-            ]
-            .into_iter()
-            .flatten()
-            .map(move |how| (at, how))
-        })
-        .collect()
+    let mut points = Vec::new();
+    for (at, sent) in trial.sent.iter().enumerate() {
+        points.push((at, Stop::Before));
+        if sent.items > 1 {
+            points.push((at, Stop::Half));
+        }
+        points.extend([(at, Stop::After), (at, Stop::AnswerLost)]);
+    }
+    points
 }
 
 fn describe(how: Stop) -> &'static str {
@@ -527,14 +526,14 @@ fn compare_runs(baseline: &RunResult, other: &RunResult) -> Option<String> {
     if let Some(failure) = &other.failure {
         return Some(failure.clone());
     }
-    let same = |world: &World| {
-        baseline
+    for world in &other.rest {
+        if baseline
             .rest
             .iter()
             .any(|rest| difference(rest, world).is_none())
-    };
-    if other.rest.iter().any(same) {
-        return None;
+        {
+            return None;
+        }
     }
     let expected = baseline.rest.first()?;
     let found = other.rest.first()?;
@@ -545,7 +544,7 @@ fn tick_report((ticked, unseen): &(TickResult, Vec<DataSource>)) -> TrialTick {
     TrialTick {
         outcome: ticked.end.outcome,
         text: ticked.end.text.clone(),
-        more: ticked.more,
+        more: ticked.end.wants_more(),
         done: ticked.done,
         failed: ticked.failed,
         effects: ticked.effects,

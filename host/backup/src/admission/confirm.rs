@@ -68,10 +68,6 @@ async fn renew_id(
         token: random_token(store),
         ..expected
     };
-    let put = |key: &str, value| Command::PutKv {
-        key: key.to_owned(),
-        value,
-    };
     match renewed.write(store).await {
         Ok(()) => Ok(vec![put(KEY, renewed.encode())]),
         Err(error) if error.is_temporary() => Err(failed(error)),
@@ -84,6 +80,11 @@ async fn renew_id(
             })
         }
     }
+}
+
+fn put(key: &str, value: Vec<u8>) -> Command {
+    let key = key.to_owned();
+    Command::PutKv { key, value }
 }
 
 /// Whether the confirmation chooses nothing new, so that running nodes need not be interrupted.

@@ -136,24 +136,27 @@ pub(super) async fn has_original(store: &Store, state: &State) -> bool {
         .directory()
         .map(|directory| directory.join(CLUSTER_ID_KEY));
     let id = StoreId::expected(state).encode();
-    let search = move || {
-        let inode = |path: &Path| {
-            fs::metadata(path)
-                .ok()
-                .map(|metadata| (metadata.dev(), metadata.ino()))
-        };
-        let own = own.as_deref().and_then(inode);
-        let directories = locations
-            .iter()
-            .filter_map(|location| location.strip_prefix("file://"));
-        let mut files = directories.map(|directory| Path::new(directory).join(CLUSTER_ID_KEY));
-        files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|bytes| bytes == id))
-    };
+    let search = move || has_id_elsewhere(&locations, own.as_deref(), &id);
     let clock = store.clock();
     matches!(
         clock.timeout(LIMIT, clock.workers().run(search)).await,
         Ok(Ok(true))
     )
+}
+
+/// Whether a directory among `locations` has the id in another file than `own`.
+fn has_id_elsewhere(locations: &[String], own: Option<&Path>, id: &[u8]) -> bool {
+    let own = own.and_then(inode);
+    let directories = locations
+        .iter()
+        .filter_map(|location| location.strip_prefix("file://"));
+    let mut files = directories.map(|directory| Path::new(directory).join(CLUSTER_ID_KEY));
+    files.any(|file| inode(&file) != own && fs::read(&file).is_ok_and(|bytes| bytes == id))
+}
+
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.dev(), metadata.ino()))
 }
 
 pub(super) fn random_token(store: &Store) -> String {

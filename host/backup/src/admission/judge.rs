@@ -218,8 +218,10 @@ fn rival(facts: &Facts) -> Option<AdmissionVerdict> {
     if let Some(admitted) = facts.node().and_then(|node| node.admitted) {
         // Two databases can both be running after an outage of the store. The later one yields.
         let is_other = !has_address && !facts.knows_author(presence);
-        let yields = is_other && is_running(sighting) && presence.admitted < admitted;
-        return yields.then_some(AdmissionVerdict::Refused(refusal));
+        if is_other && is_running(sighting) && presence.admitted < admitted {
+            return Some(AdmissionVerdict::Refused(refusal));
+        }
+        return None;
     }
     let patience = match (presence.phase, &facts.asker) {
         (Phase::Released, Asker::Node(_)) if sighting.has_changed => RESTART,

@@ -37,16 +37,10 @@ impl<'a> Former<'a> {
         earlier: impl IntoIterator<Item = Command>,
         lost: impl IntoIterator<Item = Command>,
     ) -> Self {
-        let of_request = |command| match command {
-            Command::PutKvIfAbsent { key, value } if queue::job_of_key(&key).is_some() => {
-                Some((key, value))
-            }
-            _ => None,
-        };
-        let lost: Vec<_> = lost.into_iter().filter_map(of_request).collect();
+        let lost: Vec<_> = lost.into_iter().filter_map(request_write).collect();
         let lost_keys = lost.iter().map(|(key, _)| key.clone()).collect();
         let mut endings = BTreeMap::new();
-        for (key, value) in earlier.into_iter().filter_map(of_request).chain(lost) {
+        for (key, value) in earlier.into_iter().filter_map(request_write).chain(lost) {
             if key.starts_with(CANCEL) || key.starts_with(OUTCOME) {
                 endings.entry(key).or_insert(value);
             }
@@ -64,6 +58,16 @@ impl<'a> Former<'a> {
         let stored = self.state.kv_get(&key).map(<[u8]>::to_vec);
         let value = stored.or_else(|| self.endings.get(&key).cloned())?;
         Some(Command::PutKvIfAbsent { key, value })
+    }
+}
+
+/// The key and the value, if the command queues or ends a request.
+fn request_write(command: Command) -> Option<(String, Vec<u8>)> {
+    match command {
+        Command::PutKvIfAbsent { key, value } if queue::job_of_key(&key).is_some() => {
+            Some((key, value))
+        }
+        _ => None,
     }
 }
 
@@ -104,26 +108,29 @@ pub struct Consequences {
     pub lost_requests: Vec<String>,
 }
 
+impl Consequences {
+    fn add(&mut self, plugin: &str, decision: Decision) {
+        let decisions = self.decisions.entry(plugin.to_owned()).or_default();
+        decisions.push(decision);
+    }
+}
+
 /// Compares what a node knew with the `current` state.
 pub fn consequences(former: &Former<'_>, current: &State) -> Consequences {
     let mut found = Consequences::default();
-    let mut add = |plugin: &str, decision| {
-        let decisions = found.decisions.entry(plugin.to_owned()).or_default();
-        decisions.push(decision);
-    };
     for plugin in control::names(former.state) {
         for record in revisions_only_in(former.state, current, &plugin) {
-            add(&plugin, Decision::Revision(Box::new(record)));
+            found.add(&plugin, Decision::Revision(Box::new(record)));
         }
     }
     for plugin in jobs_with_lost_edits(former.state, current) {
-        add(plugin, Decision::KeyEdit);
+        found.add(plugin, Decision::KeyEdit);
     }
     for request in requests(current) {
         if request.cancellation(current).is_none()
             && let Some(cancel) = former.ending(CANCEL, &request.id)
         {
-            add(&request.plugin, Decision::Cancellation(request.id.clone()));
+            found.add(&request.plugin, Decision::Cancellation(request.id.clone()));
             found.repairs.push(cancel);
         }
         if let Some(outcome) = former.ending(OUTCOME, &request.id) {
@@ -190,7 +197,10 @@ fn completed_run(state: &State, plugin: &str, record: &[u8]) -> Option<RunIdenti
     let latest = control::latest(state, plugin).and_then(Result::ok);
     let has_limits = latest.is_some_and(|latest| latest.record.spec.run_limits.can_end_run());
     // With limits, a run that ends between attempts has been given up.
-    (run.attempt.is_some() || !has_limits).then_some(run.identity)
+    if has_limits && run.attempt.is_none() {
+        return None;
+    }
+    Some(run.identity)
 }
 
 /// Whether a snapshot lacks a decision that the `former` state had. A restore chooses its own.
@@ -208,16 +218,15 @@ fn requests(state: &State) -> impl Iterator<Item = queue::Pending> {
 /// The decisions in a plugin's history that `other` neither has nor has pruned.
 fn revisions_only_in(state: &State, other: &State, plugin: &str) -> Vec<Record> {
     let first = control::first_number(state, plugin).max(control::first_number(other, plugin));
-    let differs = |number: &u64| {
-        let key = revision_key(plugin, *number);
-        state.kv_get(&key) != other.kv_get(&key)
-    };
-    let history = control::history(state, plugin).into_iter().flatten();
-    history
-        .filter(|revision| revision.number >= first && differs(&revision.number))
-        .map(|revision| revision.record)
-        .filter(|record| !is_automatic(record))
-        .collect()
+    let mut records = Vec::new();
+    for revision in control::history(state, plugin).into_iter().flatten() {
+        let key = revision_key(plugin, revision.number);
+        let differs = state.kv_get(&key) != other.kv_get(&key);
+        if revision.number >= first && differs && !is_automatic(&revision.record) {
+            records.push(revision.record);
+        }
+    }
+    records
 }
 
 /// Whether a leader wrote it, and so would write it again. The author alone does not show that,
@@ -229,16 +238,21 @@ fn is_automatic(record: &Record) -> bool {
 }
 
 fn jobs_with_lost_edits<'a>(former: &'a State, current: &State) -> BTreeSet<&'a str> {
-    let lost = former.kv_scan(EDITS, None).filter_map(|(key, _)| {
-        let (plugin, _) = key[EDITS.len()..].split_once('/')?;
+    let mut jobs = BTreeSet::new();
+    for (key, _) in former.kv_scan(EDITS, None) {
+        let Some((plugin, _)) = key[EDITS.len()..].split_once('/') else {
+            continue;
+        };
         let later = current
             .kv_scan(&format!("{EDITS}{plugin}/"), Some(key))
             .count();
         // The marker that displaces another can sort before it, if the clock was set back.
         let is_displaced = later >= EDITS_KEPT - 1;
-        (current.kv_get(key).is_none() && !is_displaced).then_some(plugin)
-    });
-    lost.collect()
+        if current.kv_get(key).is_none() && !is_displaced {
+            jobs.insert(plugin);
+        }
+    }
+    jobs
 }
 
 /// Whether a plugin needs a wait for these decisions, given what has been decided since.

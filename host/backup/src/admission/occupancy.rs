@@ -168,16 +168,10 @@ impl Pulse {
         author: Option<i64>,
     ) -> Self {
         let held = leases.iter().filter(|lease| lease.holder.is_some());
-        let counts = |peer: &&Peer| match peer.role {
-            // Its lease says more.
-            Role::Holder => false,
-            Role::Follower => true,
-            _ => Some(peer.started) == author,
-        };
-        let on_time = peers.filter(|peer| peer.liveness == Liveness::OnTime);
+        let counted = peers.filter(|peer| has_pulse(peer, author));
         Self {
             lease: held.map(|lease| lease.expires).max(),
-            heartbeat: on_time.filter(counts).map(|peer| peer.seen).max(),
+            heartbeat: counted.map(|peer| peer.seen).max(),
         }
     }
 
@@ -189,5 +183,18 @@ impl Pulse {
         } else {
             Occupancy::Apparent
         }
+    }
+}
+
+/// Whether a peer's heartbeat shows that the database is in use.
+fn has_pulse(peer: &Peer, author: Option<i64>) -> bool {
+    if peer.liveness != Liveness::OnTime {
+        return false;
+    }
+    match peer.role {
+        // Its lease says more.
+        Role::Holder => false,
+        Role::Follower => true,
+        _ => Some(peer.started) == author,
     }
 }

@@ -383,8 +383,10 @@ impl Head {
         // A chain from the future would never grow old enough to be replaced.
         let mut files = newest.files.iter();
         let is_past = files.all(|file| file.time <= time.saturating_add(CLOCK_SKEW_MS));
-        (is_past && tip.dialects == next.dialects && tip.generation == next.generation)
-            .then_some(tip.last)
+        if !is_past || tip.dialects != next.dialects || tip.generation != next.generation {
+            return None;
+        }
+        Some(tip.last)
     }
 
     /// Writes a file that ends with `view`. A snapshot is also read back.
@@ -477,17 +479,18 @@ impl Head {
         let (Some(known), [found]) = (self.chains.last_mut(), &mut listed[..]) else {
             return Ok(self.chains.is_empty() && listed.is_empty());
         };
-        let is_same = |(known, found): (&File, &File)| {
-            known.source == found.source
-                && (known.written.is_none() || known.written == found.written)
-        };
+        let mut pairs = known.files.iter().zip(&found.files);
         let is_unchanged = known.files.len() == found.files.len()
-            && known.files.iter().zip(&found.files).all(is_same);
+            && pairs.all(|(known, found)| is_same_file(known, found));
         if is_unchanged {
             std::mem::swap(known, found);
         }
         Ok(is_unchanged)
     }
+}
+
+fn is_same_file(known: &File, found: &File) -> bool {
+    known.source == found.source && (known.written.is_none() || known.written == found.written)
 }
 
 /// Whether a file that is written now can be read back. Otherwise new chains would only pile up.

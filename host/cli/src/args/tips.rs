@@ -51,8 +51,10 @@ fn tip(first: &str, word: &str) -> Option<String> {
     if let Some((_, tip)) = TIPS.iter().find(|(words, _)| words.contains(&word)) {
         return Some((*tip).to_owned());
     }
-    let is_for_one_job = is_top_level && super::PluginCommand::has_subcommand(word);
-    is_for_one_job.then(|| format!("use `aedile plugin {word}`"))
+    if is_top_level && super::PluginCommand::has_subcommand(word) {
+        return Some(format!("use `aedile plugin {word}`"));
+    }
+    None
 }
 
 /// Replaces the commands of a similar spelling in a usage error, if its unknown command has a tip.

@@ -171,25 +171,23 @@ fn print(findings: &[Finding]) {
             output::line(&format!("                     → {}", item.fix));
         }
     }
-    let count = |state| {
-        findings
-            .iter()
-            .filter(|item| item.severity == state)
-            .count()
-    };
-    let warnings = count(Severity::Warn);
-    let failures = count(Severity::Fail);
+    let warnings = count(findings, Severity::Warn);
+    let failures = count(findings, Severity::Fail);
     output::line("");
-    let plural = |count: usize, noun: &str| aedile_ops::format::count(count as u64, noun);
     output::line(&match (failures, warnings) {
         (0, 0) => style.good("all checks passed"),
-        (0, _) => style.warn(&plural(warnings, "warning")),
+        (0, _) => style.warn(&aedile_ops::format::count(warnings, "warning")),
         _ => style.bad(&format!(
             "{}, {}",
-            plural(failures, "failure"),
-            plural(warnings, "warning")
+            aedile_ops::format::count(failures, "failure"),
+            aedile_ops::format::count(warnings, "warning")
         )),
     });
+}
+
+fn count(findings: &[Finding], severity: Severity) -> u64 {
+    let matching = findings.iter().filter(|item| item.severity == severity);
+    matching.count() as u64
 }
 
 #[cfg(test)]

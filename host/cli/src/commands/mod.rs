@@ -44,6 +44,7 @@ use aedile_ops::overview::Overview;
 use aedile_state::State;
 
 use crate::config::Config;
+use crate::settings;
 
 /// Name of the lease that elects Aedile's leader.
 pub(crate) const SHARED_LEASE: &str = "shared";
@@ -157,4 +158,12 @@ fn database(config: &Config) -> anyhow::Result<Cluster> {
 /// in an unknown format.
 pub(crate) fn node_status(record: &NodeRecord) -> Option<aedile_control::Status> {
     serde_json::from_value(record.status.clone()).ok()
+}
+
+/// How many entries of a list to show. `None` stands for all.
+fn list_limit(config: &Config) -> anyhow::Result<Option<usize>> {
+    if config.switch(settings::EVERY)? {
+        return Ok(None);
+    }
+    Ok(Some(LISTED))
 }

@@ -29,7 +29,7 @@ struct Requested {
 /// List the parked objects.
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = commands::list_limit(config)?;
     let (view, now) = commands::read_view(config).await?;
     let parked = ParkedList::of(&view.state);
     if json {

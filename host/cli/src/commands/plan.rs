@@ -8,7 +8,7 @@ use aedile_runtime::plan::{LeftObject, PlanTotals, PlannedCommand, PlannedPass};
 use crate::commands::in_force::InForce;
 use crate::commands::proposed::{CALL, Proposed};
 use crate::commands::run::runtime_options;
-use crate::commands::{self, LISTED, METADATA_COMMAND};
+use crate::commands::{self, METADATA_COMMAND};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -19,7 +19,7 @@ use crate::settings;
 /// Compute and show the plan.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = commands::list_limit(config)?;
     let url = config.meta_url()?;
     let storage = config.storage()?;
     let own = config.services()?.node_config(&runtime_options(config)?);

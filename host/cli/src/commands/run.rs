@@ -280,14 +280,9 @@ async fn pass(
 ) -> anyhow::Result<Exit> {
     let log = parts.log.clone();
     let clock = parts.clock.clone();
-    let marks = || log.view().state.counts().marks as u64;
     // The queue can grow during the pass, so the total is its largest size so far.
     let most = AtomicU64::new(0);
-    let position = || {
-        let left = marks();
-        let all = most.fetch_max(left, Ordering::Relaxed).max(left);
-        (all > 0).then(|| (all - left, all))
-    };
+    let position = || cleaning_position(log.view().state.counts().marks as u64, &most);
     let ran = run_pass(setup.runtime, parts, setup.services, wait, stop);
     let PassReport {
         outcome: pass,
@@ -302,6 +297,14 @@ async fn pass(
         print_remaining(&pass.report, &stopped, view.state.disputed_marks() as u64);
     }
     Ok(exit_of(&pass.report))
+}
+
+/// The marks that are cleaned and their total, unless there has been none.
+fn cleaning_position(left: u64, most: &AtomicU64) -> Option<(u64, u64)> {
+    match most.fetch_max(left, Ordering::Relaxed).max(left) {
+        0 => None,
+        all => Some((all - left, all)),
+    }
 }
 
 fn exit_of(outcome: &Outcome) -> Exit {

@@ -55,7 +55,7 @@ fn trigger(run: &RunRecord) -> &'static str {
 /// List the runs.
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = commands::list_limit(config)?;
     let mut choice = Choice {
         plugin: config.text(settings::OF_PLUGIN).map(str::to_owned),
         failed: config.switch(settings::FAILED)?,

@@ -161,7 +161,10 @@ pub(crate) fn signature(config: &Config, file: &Path) -> Result<Option<String>, 
         return named_signature(text).map(Some);
     }
     let path = file.with_added_extension("minisig");
-    path.exists().then(|| read_signature(&path)).transpose()
+    if !path.exists() {
+        return Ok(None);
+    }
+    read_signature(&path).map(Some)
 }
 
 /// Reads a signature given as a path or as inline text.

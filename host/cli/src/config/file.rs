@@ -135,20 +135,13 @@ fn named_tables(
     all: &mut Tables,
 ) -> Result<(), ConfigError> {
     let title = section.name();
-    let not_a_table = |span| {
-        let reason = format!(
-            "`{title}` must contain tables, such as [{title}.app] with `{}` and `plugins`",
-            section.main_key()
-        );
-        at.error(span, reason)
-    };
     let DeValue::Table(tables) = value.get_ref() else {
-        return Err(not_a_table(value.span()));
+        return Err(at.error(value.span(), needs_tables(section)));
     };
     for (header, table) in tables {
         let name: &str = header.get_ref();
         let DeValue::Table(table) = table.get_ref() else {
-            return Err(not_a_table(header.span()));
+            return Err(at.error(header.span(), needs_tables(section)));
         };
         section
             .check_name(name)
@@ -167,6 +160,11 @@ fn named_tables(
         }
     }
     Ok(())
+}
+
+fn needs_tables(section: Section) -> String {
+    let (title, key) = (section.name(), section.main_key());
+    format!("`{title}` must contain tables, such as [{title}.app] with `{key}` and `plugins`")
 }
 
 /// A key of a section's tables, or a hint.
@@ -196,15 +194,7 @@ fn plugins(
     for (key, value) in tables {
         let name: &str = key.get_ref();
         let Some(known) = builtins::names().find(|known| *known == name) else {
-            let near = nearest(name, builtins::names())
-                .map(|known| format!("did you mean `plugins.{known}`?"));
-            let job = builtins::is_job(module_of(name))
-                .then(|| "a built-in job belongs in a file for `aedile apply`".to_owned());
-            let hint = job.or(near).unwrap_or_else(|| {
-                "only built-in plugins are configured here; a plugin in --plugin-dir has its \
-                 own NAME.toml"
-                    .to_owned()
-            });
+            let hint = hint_for_unknown_plugin(name);
             return Err(at.unknown(&key.span(), &format!("plugins.{name}"), Some(hint)));
         };
         let DeValue::Table(table) = value.get_ref() else {
@@ -242,6 +232,18 @@ fn plugins(
         file.plugins.insert(known, settings);
     }
     Ok(())
+}
+
+fn hint_for_unknown_plugin(name: &str) -> String {
+    if builtins::is_job(module_of(name)) {
+        return "a built-in job belongs in a file for `aedile apply`".to_owned();
+    }
+    match nearest(name, builtins::names()) {
+        Some(known) => format!("did you mean `plugins.{known}`?"),
+        None => "only built-in plugins are configured here; a plugin in --plugin-dir has its \
+                 own NAME.toml"
+            .to_owned(),
+    }
 }
 
 /// Copies a table without its source positions.

@@ -123,7 +123,10 @@ impl Config {
         fallback: &Path,
         machine: impl FnOnce() -> ServiceFiles,
     ) -> Result<Self, ConfigError> {
-        let path = named.or_else(|| fallback.is_file().then(|| fallback.to_owned()));
+        let path = match named {
+            None if fallback.is_file() => Some(fallback.to_owned()),
+            named => named,
+        };
         let machine = match path {
             Some(_) => ServiceFiles::default(),
             None => machine(),
@@ -554,14 +557,15 @@ impl Config {
     }
 
     fn required(&self, setting: Setting) -> Result<&str, ConfigError> {
-        let missing = || match self.advice_for_missing(setting) {
-            Some(advice) => ConfigError::MissingHere { setting, advice },
-            None if setting == settings::META_URL && !self.names_cluster() => {
-                ConfigError::NoCluster { setting }
-            }
-            None => ConfigError::Missing { setting },
+        let Some(text) = self.text(setting) else {
+            return Err(match self.advice_for_missing(setting) {
+                Some(advice) => ConfigError::MissingHere { setting, advice },
+                None if setting == settings::META_URL && !self.names_cluster() => {
+                    ConfigError::NoCluster { setting }
+                }
+                None => ConfigError::Missing { setting },
+            });
         };
-        let text = self.text(setting).ok_or_else(missing)?;
         if text.starts_with("--") {
             // The value was omitted, so clap consumed the next flag.
             return Err(self.invalid(

@@ -17,7 +17,10 @@ pub fn read(state: &State) -> Option<&[u8]> {
 /// The command that gives the cluster an id, if it needs one. An empty log gets none: PicoMQ's first
 /// row decides its format, and it may have replaced a lost database.
 pub fn assign(view: &View, clock: &SharedClock) -> Option<Command> {
-    (view.index > 0 && read(&view.state).is_none()).then(|| Command::PutKvIfAbsent {
+    if view.index == 0 || read(&view.state).is_some() {
+        return None;
+    }
+    Some(Command::PutKvIfAbsent {
         key: KEY.to_owned(),
         value: format!("{:016x}", nonce(clock)).into(),
     })

@@ -6,6 +6,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 const BUILTIN: &str = "built-in";
+const BUILTIN_REVISION: &str = "built-in, revision ";
+const REVISION: &str = "revision ";
 
 /// Where a module comes from, or what has failed to load. Heartbeats have it as text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +54,8 @@ impl fmt::Display for Origin {
         match self {
             Self::None => Ok(()),
             Self::Builtin(None) => f.write_str(BUILTIN),
-            Self::Builtin(Some(number)) => write!(f, "{BUILTIN}, revision {number}"),
-            Self::Revision(number) => write!(f, "revision {number}"),
+            Self::Builtin(Some(number)) => write!(f, "{BUILTIN_REVISION}{number}"),
+            Self::Revision(number) => write!(f, "{REVISION}{number}"),
             Self::ModuleFile(name) | Self::Other(name) => f.write_str(name),
         }
     }
@@ -71,9 +73,9 @@ impl From<String> for Origin {
             Self::None
         } else if text == BUILTIN {
             Self::Builtin(None)
-        } else if let Some(number) = number_after("built-in, revision ", &text) {
+        } else if let Some(number) = number_after(BUILTIN_REVISION, &text) {
             Self::Builtin(Some(number))
-        } else if let Some(number) = number_after("revision ", &text) {
+        } else if let Some(number) = number_after(REVISION, &text) {
             Self::Revision(number)
         } else {
             Self::of_name(text)

@@ -69,16 +69,17 @@ impl OrphanOptions {
     pub fn breaker(&self, candidates: u64, objects: u64) -> Option<String> {
         let share = u128::from(candidates) * 100;
         let most = u128::from(objects) * u128::from(self.breaker_percent);
-        (candidates > self.breaker_count && share > most).then(|| {
-            format!(
-                "{candidates} of the {objects} data objects in the store are not in the \
-                 catalog: more than {} and more than {} %. The catalog may have been restored \
-                 from an older copy, or another cluster may use this store. Rule out both, \
-                 starting with `aedile check`. Then approve one sweep with `aedile plugin run orphans --input \
-                 '{{\"approve\": {candidates}}}'`",
-                self.breaker_count, self.breaker_percent
-            )
-        })
+        if candidates <= self.breaker_count || share <= most {
+            return None;
+        }
+        Some(format!(
+            "{candidates} of the {objects} data objects in the store are not in the \
+             catalog: more than {} and more than {} %. The catalog may have been restored \
+             from an older copy, or another cluster may use this store. Rule out both, \
+             starting with `aedile check`. Then approve one sweep with `aedile plugin run orphans --input \
+             '{{\"approve\": {candidates}}}'`",
+            self.breaker_count, self.breaker_percent
+        ))
     }
 }
 

@@ -19,8 +19,6 @@ pub struct TickOutcome {
     pub text: String,
     /// The kind of failure, if the tick failed.
     pub failure: Option<Failure>,
-    /// Whether the lease was lost.
-    pub lost: bool,
     /// What it waits for, if that is its outcome.
     pub wait: Option<Wait>,
 }
@@ -41,7 +39,6 @@ impl TickOutcome {
             outcome: RunOutcome::Waiting,
             text: format!("waits for {}", wait.text),
             failure: None,
-            lost: false,
             wait: Some(wait),
         }
     }
@@ -52,9 +49,18 @@ impl TickOutcome {
             outcome: RunOutcome::Done,
             text: format!("would wait for {}", wait.text),
             failure: None,
-            lost: false,
             wait: None,
         }
+    }
+
+    /// Whether the plugin has asked for another tick.
+    pub fn wants_more(&self) -> bool {
+        self.outcome == RunOutcome::More
+    }
+
+    /// Whether the lease was lost.
+    pub fn is_lost(&self) -> bool {
+        self.outcome == RunOutcome::LeaseLost
     }
 
     /// Whether the plugin has paused its run.
@@ -89,7 +95,6 @@ pub fn describe(end: &TickEnd) -> TickOutcome {
         outcome,
         text,
         failure,
-        lost: matches!(end, TickEnd::LeaseLost),
         wait: None,
     }
 }

@@ -98,10 +98,10 @@ impl Unreferenced {
         let time_in_trash = match (recorded, self.index) {
             (_, IndexEvidence::DeletedStream) => Some(age),
             (Recorded::PartOf(CompositeEntry { stream: None, .. }), IndexEvidence::Pending) => None,
-            (Recorded::PartOf(entry), _) => {
-                let stream = entry.stream.and_then(|id| state.stream(id));
-                stream.is_none().then_some(age)
-            }
+            (Recorded::PartOf(entry), _) => match entry.stream.and_then(|id| state.stream(id)) {
+                Some(_) => None,
+                None => Some(age),
+            },
             (Recorded::PossiblyLost(time), _) => Some(age_since(time)),
             (Recorded::Absent, _) => None,
         };

@@ -69,13 +69,14 @@ impl Watchdog {
     /// Describes a task that has stalled, if any.
     pub fn stall(&self) -> Option<String> {
         let now = self.clock.boot();
-        lock(&self.tasks).values().find_map(|task| {
+        for task in lock(&self.tasks).values() {
             let (polled, limit) = *lock(&task.progress);
-            let name = &task.name;
-            let seconds = limit.as_secs();
-            (now.since(polled) >= limit)
-                .then(|| format!("{name} has made no progress for {seconds} s"))
-        })
+            if now.since(polled) >= limit {
+                let (name, seconds) = (&task.name, limit.as_secs());
+                return Some(format!("{name} has made no progress for {seconds} s"));
+            }
+        }
+        None
     }
 }
 

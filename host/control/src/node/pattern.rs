@@ -35,15 +35,17 @@ impl JobPattern {
             .split(',')
             .map(str::trim)
             .filter(|item| !item.is_empty());
-        let parse = |(position, item): (usize, &str)| {
-            Self::parse(item).ok_or_else(|| {
-                format!(
+        let mut patterns = BTreeSet::new();
+        for (position, item) in (1_usize..).zip(items) {
+            let Some(pattern) = Self::parse(item) else {
+                return Err(format!(
                     "item {position} is neither a job's name nor NAME.* for a module's instances; \
                      separate items with commas"
-                )
-            })
-        };
-        (1..).zip(items).map(parse).collect()
+                ));
+            };
+            patterns.insert(pattern);
+        }
+        Ok(patterns)
     }
 
     /// Whether it is one plugin's name.

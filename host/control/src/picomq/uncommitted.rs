@@ -64,27 +64,31 @@ pub async fn inspect(
 ) -> Vec<(ObjectId, IndexVerdict)> {
     let earlier = &Uncommitted::stored(state).objects;
     let objects: Vec<_> = objects.into_iter().map(|(id, size)| (id.0, size)).collect();
-    let verdict = |(id, index): (u64, Result<ObjectIndex, StorageError>)| async move {
-        let verdict = match index {
-            Ok(index) => judge(store, state, id, index).await,
-            Err(error) => Err(error),
-        };
-        let verdict = match (verdict, earlier.get(&id)) {
-            (Ok(IndexVerdict::Absent), _) => IndexVerdict::Absent,
-            (Ok(_), Some(finding)) if finding.permanent => {
-                IndexVerdict::Uncommitted(finding.clone())
-            }
-            (Ok(verdict), _) => verdict,
-            (Err(_), Some(finding)) => IndexVerdict::Uncommitted(finding.clone()),
-            (Err(error), None) => {
-                IndexVerdict::Unread(format!("its index cannot be read: {error}"))
-            }
-        };
-        (ObjectId(id), verdict)
-    };
     let indexes = stream::iter(store.indexes(&objects, READ_CONCURRENCY).await);
-    let verdicts = indexes.map(verdict).buffered(READ_CONCURRENCY);
-    verdicts.collect().await
+    let verdicts = indexes.map(|(id, index)| verdict(store, state, id, index, earlier.get(&id)));
+    verdicts.buffered(READ_CONCURRENCY).collect().await
+}
+
+/// Judges an object by its index, and by the finding that an `earlier` sweep has stored.
+async fn verdict(
+    store: &Store,
+    state: &State,
+    id: u64,
+    index: Result<ObjectIndex, StorageError>,
+    earlier: Option<&Finding>,
+) -> (ObjectId, IndexVerdict) {
+    let verdict = match index {
+        Ok(index) => judge(store, state, id, index).await,
+        Err(error) => Err(error),
+    };
+    let verdict = match (verdict, earlier) {
+        (Ok(IndexVerdict::Absent), _) => IndexVerdict::Absent,
+        (Ok(_), Some(finding)) if finding.permanent => IndexVerdict::Uncommitted(finding.clone()),
+        (Ok(verdict), _) => verdict,
+        (Err(_), Some(finding)) => IndexVerdict::Uncommitted(finding.clone()),
+        (Err(error), None) => IndexVerdict::Unread(format!("its index cannot be read: {error}")),
+    };
+    (ObjectId(id), verdict)
 }
 
 async fn judge(
@@ -124,7 +128,10 @@ async fn beyond_catalog(
     block: Block,
 ) -> Result<Option<Finding>, StorageError> {
     let Some(known) = state.stream(stream) else {
-        return Ok((stream >= state.next_stream_id()).then(|| Finding {
+        if stream < state.next_stream_id() {
+            return Ok(None);
+        }
+        return Ok(Some(Finding {
             evidence: format!("it has records of stream {stream}, which was never issued"),
             permanent: true,
         }));

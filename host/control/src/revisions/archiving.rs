@@ -51,11 +51,13 @@ pub fn all(state: &State, proposed: &ProposedConfigs) -> Vec<(String, Archiving)
             configs.insert(job, live.record.spec.config.into());
         }
     }
-    let archiving = |(job, config): (String, Value)| {
-        let archiving = Archiving::of(&job, &config)?;
-        Some((job, archiving))
-    };
-    configs.into_iter().filter_map(archiving).collect()
+    let mut archiving = Vec::new();
+    for (job, config) in configs {
+        if let Some(found) = Archiving::of(&job, &config) {
+            archiving.push((job, found));
+        }
+    }
+    archiving
 }
 
 /// For each of the jobs that are deployed together, a number by which to order their revisions.

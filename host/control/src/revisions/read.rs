@@ -241,5 +241,9 @@ fn read_annexed(
 fn number(name: &str, key: &str) -> Option<u64> {
     let (_, digits) = key.rsplit_once('/')?;
     let number = digits.parse().ok().filter(|&number| number > 0)?;
-    (revision_key(name, number) == key).then_some(number)
+    if revision_key(name, number) == key {
+        Some(number)
+    } else {
+        None
+    }
 }

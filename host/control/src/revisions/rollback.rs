@@ -22,26 +22,32 @@ const DEPTH: u64 = 1000;
 /// for a plugin without a revision. Such a version must not tick while its successor loads.
 pub fn is_withdrawn(state: &State, name: &str, running: Option<u64>) -> bool {
     let start = crate::first_number(state, name).max(running.unwrap_or(0) + 1);
-    let is_running = |record: &Record| {
-        let own = running.and_then(|number| crate::revision(state, name, number)?.ok());
-        own.is_some_and(|own| own.record.same_ticks(record))
-    };
-    let disables = |record: &Record| !record.spec.enabled && !record.removed;
-    if running.is_none() {
+    let Some(running) = running else {
         return matches!(crate::latest(state, name), Some(Ok(revision)) if disables(&revision.record));
-    }
+    };
     let mut disabled = false;
     for later in (start..).map_while(|number| crate::revision(state, name, number)) {
         disabled = false;
         if let Ok(Revision { record, .. }) = later {
             // The rollback of a canary restores the version that is still running.
-            if record.removed || (record.action == Action::Rollback && !is_running(&record)) {
+            if record.removed
+                || (record.action == Action::Rollback && !ticks_as(state, name, running, &record))
+            {
                 return true;
             }
             disabled = disables(&record);
         }
     }
     disabled
+}
+
+fn disables(record: &Record) -> bool {
+    !record.spec.enabled && !record.removed
+}
+
+/// Whether a revision has the same ticks as `record`.
+fn ticks_as(state: &State, name: &str, number: u64, record: &Record) -> bool {
+    matches!(crate::revision(state, name, number), Some(Ok(own)) if own.record.same_ticks(record))
 }
 
 /// The latest automatic rollback among a plugin's recent revisions. It undoes the revision before it.
@@ -115,12 +121,13 @@ pub fn manual_rollback(
         None => (true, format!("aedile plugin remove {name}")),
     };
     let restored = builtin.filter(|_| is_local).unwrap_or(target);
-    (reconfigures_effects(&live.record, restored) && !mutant(Mutant::RollsBackConfiguration)).then(|| {
-        format!(
-            "it is not rolled back automatically, because it has effects and its configuration has \
-             changed; to restore the earlier one, run `{command}`"
-        )
-    })
+    if !reconfigures_effects(&live.record, restored) || mutant(Mutant::RollsBackConfiguration) {
+        return None;
+    }
+    Some(format!(
+        "it is not rolled back automatically, because it has effects and its configuration has \
+         changed; to restore the earlier one, run `{command}`"
+    ))
 }
 
 /// Names the manual rollback, if the latest revision is on probation but would not be rolled back
@@ -334,13 +341,18 @@ impl Rights {
     /// Whether the built-in module may run with `rights`. A newer binary may request grants
     /// that no revision had.
     fn allow(&self, rights: &[String]) -> bool {
-        let parse = |text: &String| match text.strip_prefix("kv-prefix=") {
-            Some(prefix) => Right::Prefix(prefix.to_owned()),
-            None => Right::Grant(text.clone()),
-        };
-        rights.iter().map(parse).all(|right| {
+        rights.iter().map(|text| Right::parse(text)).all(|right| {
             self.seen.contains(&right) || !(self.revoked || self.taken.contains(&right))
         })
+    }
+}
+
+impl Right {
+    fn parse(text: &str) -> Self {
+        match text.strip_prefix("kv-prefix=") {
+            Some(prefix) => Self::Prefix(prefix.to_owned()),
+            None => Self::Grant(text.to_owned()),
+        }
     }
 }
 

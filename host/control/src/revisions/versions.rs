@@ -231,16 +231,17 @@ impl Versions {
 
     /// The grants in `wanted` that have been revoked altogether since revision `number`.
     pub fn revoked(&self, number: u64, wanted: &[Grant]) -> Vec<Grant> {
-        let is_revoked = |grant: &Grant| {
-            let lacks = |revocation: &Revocation| {
-                revocation
-                    .grants
-                    .iter()
-                    .all(|text| text.parse() != Ok(*grant))
-            };
-            self.revocations_after(number).any(lacks)
-        };
-        wanted.iter().copied().filter(is_revoked).collect()
+        let wanted = wanted.iter().copied();
+        wanted
+            .filter(|grant| self.is_revoked(number, *grant))
+            .collect()
+    }
+
+    fn is_revoked(&self, number: u64, grant: Grant) -> bool {
+        self.revocations_after(number).any(|revocation| {
+            let mut left = revocation.grants.iter();
+            left.all(|text| text.parse() != Ok(grant))
+        })
     }
 }
 

@@ -44,7 +44,10 @@ impl PassRun {
     /// The command that stores it, unless an earlier tick has done so.
     pub fn announce(&self, state: &State, plugin: &str) -> Option<Command> {
         let key = key(plugin);
-        state.kv_get(&key).is_none().then(|| Command::PutKv {
+        if state.kv_get(&key).is_some() {
+            return None;
+        }
+        Some(Command::PutKv {
             key,
             value: serde_json::json!(self).to_string().into(),
         })

@@ -114,18 +114,20 @@ impl UnfinishedRun {
         plugin: &'a str,
         stage: RunStage,
     ) -> impl Iterator<Item = Self> + 'a {
-        let may_have_acted = move |run: &Self| {
-            !is_idempotent(state, plugin)
-                && may_have_acted(
-                    state,
-                    plugin,
-                    Some(&run.id),
-                    was_granted_writes(state, plugin),
-                )
-        };
         Self::all(state, plugin).filter(move |run| {
-            run.stage >= RunStage::Continuing || (run.stage >= stage && may_have_acted(run))
+            run.stage >= RunStage::Continuing
+                || (run.stage >= stage && run.may_have_acted(state, plugin))
         })
+    }
+
+    fn may_have_acted(&self, state: &State, plugin: &str) -> bool {
+        !is_idempotent(state, plugin)
+            && may_have_acted(
+                state,
+                plugin,
+                Some(&self.id),
+                was_granted_writes(state, plugin),
+            )
     }
 
     fn scheduled(run: OpenRunSummary) -> Self {

@@ -135,14 +135,16 @@ impl UnsettledRun {
     /// The same, unless the schedule has since moved on. A new run would repeat its work. Until a
     /// renamed job has run, that of its former name counts too.
     pub fn at_risk_of_repeat(state: &State, plugin: &str) -> Option<Self> {
-        let of = |plugin| {
-            let latest = Self::latest_failure(state, plugin)?;
-            (last_recorded_run(state, plugin) <= Some(latest.since)).then_some(latest)
-        };
-        of(plugin).or_else(|| {
+        Self::failure_since_last_run(state, plugin).or_else(|| {
             let former = last_runner(state, plugin)?;
-            Self::left_by_removal(state, former).or_else(|| of(former))
+            Self::left_by_removal(state, former)
+                .or_else(|| Self::failure_since_last_run(state, former))
         })
+    }
+
+    fn failure_since_last_run(state: &State, plugin: &str) -> Option<Self> {
+        let latest = Self::latest_failure(state, plugin);
+        latest.filter(|latest| last_recorded_run(state, plugin) <= Some(latest.since))
     }
 
     /// The run of the schedule or of a pass that a removal has cut short, if it may have committed. No

@@ -65,9 +65,8 @@ impl Jobs {
     }
 
     /// The health of the jobs that have not been removed, by name.
-    pub fn health(&self) -> Vec<JobHealth> {
-        let jobs = self.0.values();
-        jobs.filter_map(|job| job.health.clone()).collect()
+    pub fn health(&self) -> impl Iterator<Item = &JobHealth> {
+        self.0.values().filter_map(|job| job.health.as_ref())
     }
 }
 

@@ -148,7 +148,11 @@ fn first_baseline(reading: Reading, state: &State, accepted: Option<&Accepted>) 
     // A database clock that is behind makes nothing look older than it is.
     let skew = reading.database - reading.wall;
     let known = accepted.is_some_and(|accepted| near(accepted.skew_ms, skew));
-    (skew <= SKEW_MS || known).then_some(offset)
+    if skew <= SKEW_MS || known {
+        Some(offset)
+    } else {
+        None
+    }
 }
 
 impl ClockGuard {

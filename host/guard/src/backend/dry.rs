@@ -239,9 +239,10 @@ impl Dry {
     /// The value of a key, if the dry run itself has put it there.
     pub fn written_value(&self, key: &str) -> Option<Vec<u8>> {
         let scratch = self.scratch();
-        let value = scratch.world.view.state.kv_get(key)?;
-        let is_put = scratch.effects.put_keys.contains(key);
-        is_put.then(|| value.to_vec())
+        if !scratch.effects.put_keys.contains(key) {
+            return None;
+        }
+        scratch.world.view.state.kv_get(key).map(<[u8]>::to_vec)
     }
 
     /// Takes the recorded effects.

@@ -105,8 +105,11 @@ impl Answers {
         if is_builtin && self.has_read_run {
             return Vec::new();
         }
-        let health = self.lacks_health.then_some(DataSource::Health);
-        self.invented.keys().copied().chain(health).collect()
+        let mut unseen = Vec::from_iter(self.invented.keys().copied());
+        if self.lacks_health {
+            unseen.push(DataSource::Health);
+        }
+        unseen
     }
 
     /// Whether a correct plugin might have failed on them.

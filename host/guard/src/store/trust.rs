@@ -125,7 +125,10 @@ impl StoreTrust {
 
     fn current(&self, now: BootInstant) -> Option<Result<(), String>> {
         let inner = lock(&self.inner);
-        (now.since(inner.reached?) < VALIDITY).then(|| inner.refusal.clone().map_or(Ok(()), Err))
+        if now.since(inner.reached?) >= VALIDITY {
+            return None;
+        }
+        Some(inner.refusal.clone().map_or(Ok(()), Err))
     }
 
     fn update(&self, evidence: &Evidence, now: BootInstant) -> Result<(), String> {
@@ -140,9 +143,17 @@ impl StoreTrust {
         }
         let finding = judge_store(evidence);
         inner.refusal = verdict.refusal().map(str::to_owned);
-        inner.verified = (finding == Finding::Verified).then(|| evidence.location.clone());
+        inner.verified = if finding == Finding::Verified {
+            Some(evidence.location.clone())
+        } else {
+            None
+        };
         // That finding holds only for the objects that were looked up.
-        inner.reached = (finding != Finding::NothingToDelete).then_some(now);
+        inner.reached = if finding == Finding::NothingToDelete {
+            None
+        } else {
+            Some(now)
+        };
         inner.refusal.clone().map_or(Ok(()), Err)
     }
 

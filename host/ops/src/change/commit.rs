@@ -8,6 +8,7 @@ use aedile_control::{
     record_cancellations, requested_grants, write_keys, write_revision,
 };
 use aedile_log::{HealthRows, HealthTable};
+use aedile_state::State;
 
 use crate::change::module_use::Reservation;
 use crate::change::repeats;
@@ -22,15 +23,21 @@ impl Editor<'_> {
     /// The plugin's versions once a draft is written.
     pub(crate) fn versions_after(&self, report: &Report) -> Versions {
         let state = &self.log.view().state;
-        let is_approved = |record: &Record| {
-            let is_new = record.module == report.record.module && report.needs_approval.is_some();
-            let requested = is_new.then(|| report.requested.clone());
-            (requested.or_else(|| requested_grants(state, self.name, record)))
-                .is_none_or(|requested| missing_grants(&requested, record).is_empty())
-        };
         let drafts = report.live_draft.iter().chain([&report.record]);
-        let drafts: Vec<_> = drafts.map(|record| (record, is_approved(record))).collect();
+        let drafts: Vec<_> = drafts
+            .map(|record| (record, self.is_approved(state, record, report)))
+            .collect();
         Versions::after(state, self.name, self.defaults.as_ref(), &drafts)
+    }
+
+    /// Whether one of the report's drafts has all the grants that its module requests.
+    fn is_approved(&self, state: &State, draft: &Record, report: &Report) -> bool {
+        let requested = if draft.module == report.record.module && report.needs_approval.is_some() {
+            Some(report.requested.clone())
+        } else {
+            requested_grants(state, self.name, draft)
+        };
+        requested.is_none_or(|requested| missing_grants(&requested, draft).is_empty())
     }
 
     /// Adds to a draft what it alters for the live version, and what becomes of a candidate.

@@ -100,24 +100,19 @@ impl History {
 
     /// The steps since the last deploy that went live, which is a later decision than those before it.
     fn steps_since_deploy(&self) -> impl Iterator<Item = (&Revision, Option<&Record>)> {
-        let goes_live = |record: &Record| match record.action {
-            Action::Deploy | Action::Import | Action::Reset => record.canary == 0,
-            action => action == Action::Promote,
-        };
         self.steps()
-            .take_while(move |(revision, _)| !goes_live(&revision.record))
+            .take_while(|(revision, _)| !goes_live(&revision.record))
     }
 
     pub(crate) fn lack(&self, permission: &str) -> Lack<'_> {
-        let holds = |position: usize| {
-            (self.permissions.get(position)).is_some_and(|held| held.contains(permission))
-        };
         let latest = self.revisions.first();
-        if latest.is_some_and(|latest| latest.record.removed) && holds(0) {
+        if latest.is_some_and(|latest| latest.record.removed) && self.holds(0, permission) {
             return Lack::NotRevoked;
         }
         let mut revisions = self.revisions.iter().enumerate();
-        match revisions.find(|(position, _)| !holds(*position) && holds(position + 1)) {
+        match revisions.find(|(position, _)| {
+            !self.holds(*position, permission) && self.holds(position + 1, permission)
+        }) {
             Some((_, revision)) if revision.record.action == Action::Revoke => {
                 Lack::Revoked(revision)
             }
@@ -127,13 +122,21 @@ impl History {
         }
     }
 
+    fn holds(&self, position: usize, permission: &str) -> bool {
+        let held = self.permissions.get(position);
+        held.is_some_and(|held| held.contains(permission))
+    }
+
     /// The revision that disabled the job.
     pub(crate) fn disabling(&self) -> Option<&Revision> {
         let disabled = self.revisions.iter();
         let oldest = disabled
             .take_while(|revision| !revision.record.spec.enabled)
             .last()?;
-        (oldest.record.action == Action::Disable || !self.is_incomplete).then_some(oldest)
+        if self.is_incomplete && oldest.record.action != Action::Disable {
+            return None;
+        }
+        Some(oldest)
     }
 
     /// The latest `set` since the last deploy. One that only joined a group does not count.
@@ -179,6 +182,13 @@ impl History {
                 && is_undone(*before, &revision.record, next, &pending)
         });
         found.map(|(revision, _)| revision)
+    }
+}
+
+fn goes_live(record: &Record) -> bool {
+    match record.action {
+        Action::Deploy | Action::Import | Action::Reset => record.canary == 0,
+        action => action == Action::Promote,
     }
 }
 

@@ -21,8 +21,10 @@ use crate::{Author, Edit, Error, Grants, Outcome, Report};
 /// # Errors
 /// No plugin can have this name.
 pub fn check_name(name: &str) -> Result<&str, Error> {
-    let invalid = || ControlError::Name(name.escape_debug().to_string()).into();
-    is_job_name(name).then_some(name).ok_or_else(invalid)
+    if !is_job_name(name) {
+        return Err(ControlError::Name(name.escape_debug().to_string()).into());
+    }
+    Ok(name)
 }
 
 /// Edits one plugin through an open log. It loads no module, so a node can use it in its
@@ -277,17 +279,9 @@ impl<'a> Editor<'a> {
     }
 
     pub(crate) fn draft_edit(&self, edit: &Edit) -> Result<Report, Error> {
-        // The latest revision decides for every version whether the plugin runs.
-        let switch = |action| {
-            self.draft_latest(|_, latest| {
-                let mut record = self.attribute(latest.clone(), action);
-                record.spec.enabled = action == Action::Enable;
-                Ok(record)
-            })
-        };
         match edit {
-            Edit::Enable => switch(Action::Enable),
-            Edit::Disable => switch(Action::Disable),
+            Edit::Enable => self.draft_switch(Action::Enable),
+            Edit::Disable => self.draft_switch(Action::Disable),
             Edit::Grant(grants) => self.draft(Action::Grant, |next| grants.add_to(&mut next.spec)),
             Edit::Revoke(grants) => self.draft_revocation(grants),
             Edit::Rollback(to) => rollback::without_preflight(self, *to),
@@ -296,6 +290,15 @@ impl<'a> Editor<'a> {
             Edit::Withdraw => self.draft_withdrawal(),
             Edit::Remove => self.draft_removal(),
         }
+    }
+
+    /// The latest revision decides for every version whether the job runs.
+    fn draft_switch(&self, action: Action) -> Result<Report, Error> {
+        self.draft_latest(|_, latest| {
+            let mut record = self.attribute(latest.clone(), action);
+            record.spec.enabled = action == Action::Enable;
+            Ok(record)
+        })
     }
 
     fn draft_revocation(&self, grants: &Grants) -> Result<Report, Error> {

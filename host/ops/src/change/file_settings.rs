@@ -134,7 +134,10 @@ fn permissions_beyond(spec: &JobSpec, other: &JobSpec) -> Option<String> {
             extra.push(format!("kv-prefix={prefix}"));
         }
     }
-    (!extra.is_empty()).then(|| extra.join(" "))
+    if extra.is_empty() {
+        return None;
+    }
+    Some(extra.join(" "))
 }
 
 /// Whether `current` was deployed with a settings file, and not overridden since.

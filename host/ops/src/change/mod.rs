@@ -145,7 +145,11 @@ impl<'a> Draft<'a> {
 
     /// What to show before the write, if a plugin with effects gets another configuration.
     pub fn preview(&self) -> Option<&Report> {
-        self.report.needs_preview.then_some(&self.report)
+        if self.report.needs_preview {
+            Some(&self.report)
+        } else {
+            None
+        }
     }
 
     /// Whether an operator who can be asked must agree to the preview.

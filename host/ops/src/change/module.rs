@@ -95,7 +95,10 @@ impl Module {
 
     /// As [`ModuleRef::digest`].
     pub(crate) fn digest(&self) -> Option<&str> {
-        (self.location == Location::Store).then_some(&self.inspection.digest)
+        match self.location {
+            Location::Store => Some(&self.inspection.digest),
+            Location::Binary => None,
+        }
     }
 
     /// How a revision names it.
@@ -115,12 +118,11 @@ impl Module {
 impl Location {
     /// The run limits of a module's first revision, and of a file that sets none.
     pub(crate) fn default_run_limits(self, plugin: &str) -> RunLimits {
-        let has_attempts =
-            self == Self::Binary && !JOBS_WITHOUT_ATTEMPTS.contains(&module_of(plugin));
-        RunLimits {
-            attempts: has_attempts.then_some(JOB_ATTEMPTS),
-            ..RunLimits::default()
+        let mut limits = RunLimits::default();
+        if self == Self::Binary && !JOBS_WITHOUT_ATTEMPTS.contains(&module_of(plugin)) {
+            limits.attempts = Some(JOB_ATTEMPTS);
         }
+        limits
     }
 }
 

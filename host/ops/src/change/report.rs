@@ -228,23 +228,8 @@ impl Report {
         let notable = passed.not_exercised.iter().filter(|gap| gap.is_notable());
         let is_builtin_job =
             self.record.module == ModuleRef::Embedded && instance_of(&self.plugin).is_some();
-        // The operator of a built-in job needs to know what was not checked, not which code.
-        let note = |gap: &NotExercised| match (&gap.failure, gap.reason.as_str()) {
-            // A correct plugin fails on an empty response, so its error would be a false alarm.
-            (Some(_), reason) if !is_builtin_job && gap.source == DataSource::Http => {
-                Some(format!(
-                    "the preflight did not finish, which is normal for a plugin that reads HTTP \
-                 responses: {reason}; --json shows the error as `not_exercised`"
-                ))
-            }
-            _ if !is_builtin_job => Some(format!("in the preflight, {gap}")),
-            (None, PREPARED_WRITES) => None,
-            (None, reason) => Some(format!("warning: the job was not checked: {reason}")),
-            (Some(failure), reason) => Some(format!(
-                "warning: the job was not checked: {reason} ({failure})"
-            )),
-        };
-        self.notes.extend(notable.filter_map(note));
+        self.notes
+            .extend(notable.filter_map(|gap| gap_note(gap, is_builtin_job)));
         self.notes.extend(passed.remarks);
         self.notes
             .extend(credential_warnings(&self.plugin, &self.record));
@@ -313,6 +298,23 @@ impl Report {
             idempotent_module: false,
             notes: Vec::new(),
         }
+    }
+}
+
+/// The operator of a built-in job needs to know what was not checked, not which code.
+fn gap_note(gap: &NotExercised, is_builtin_job: bool) -> Option<String> {
+    match (&gap.failure, gap.reason.as_str()) {
+        // A correct plugin fails on an empty response, so its error would be a false alarm.
+        (Some(_), reason) if !is_builtin_job && gap.source == DataSource::Http => Some(format!(
+            "the preflight did not finish, which is normal for a plugin that reads HTTP \
+             responses: {reason}; --json shows the error as `not_exercised`"
+        )),
+        _ if !is_builtin_job => Some(format!("in the preflight, {gap}")),
+        (None, PREPARED_WRITES) => None,
+        (None, reason) => Some(format!("warning: the job was not checked: {reason}")),
+        (Some(failure), reason) => Some(format!(
+            "warning: the job was not checked: {reason} ({failure})"
+        )),
     }
 }
 

@@ -21,10 +21,10 @@ impl Grants {
     /// Removes the permissions from a record. Without a name prefix, a grant goes for all of them.
     pub(crate) fn remove_from(&self, record: &mut Record) -> Result<(), Error> {
         let names = self.checked_names()?;
-        let is_revoked = |text: &str| {
-            (names.iter()).any(|name| name == text || text.split(':').next() == Some(name))
-        };
-        record.spec.grants.retain(|text| !is_revoked(text));
+        for name in &names {
+            let grants = &mut record.spec.grants;
+            grants.retain(|text| text != name && text.split(':').next() != Some(name));
+        }
         record
             .spec
             .kv_prefixes
@@ -53,12 +53,9 @@ impl Grants {
 
 impl Remaining {
     fn add(&mut self, revoked: &str, held: &str, argument: String) {
-        let is_near = |meant: &str| {
-            meant.trim_matches('/') == held.trim_matches('/') && !mutant(Mutant::IgnoresNearMiss)
-        };
         // `kv-prefix=a/,b/` names one prefix, but was probably meant as two.
         let mut meanings = revoked.split(',').map(str::trim).chain([revoked]);
-        let list = if meanings.any(|meant| meant.starts_with(held) || is_near(meant)) {
+        let list = if meanings.any(|meant| meant.starts_with(held) || is_near(meant, held)) {
             &mut self.covering
         } else if held.starts_with(revoked) {
             &mut self.narrower
@@ -69,6 +66,10 @@ impl Remaining {
             list.push(argument);
         }
     }
+}
+
+fn is_near(meant: &str, held: &str) -> bool {
+    meant.trim_matches('/') == held.trim_matches('/') && !mutant(Mutant::IgnoresNearMiss)
 }
 
 #[cfg(test)]

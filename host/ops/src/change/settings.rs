@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aedile_control as control;
 use aedile_control::{JobSpec, LimitChanges, SHARED_LEASE, Schedule};
-use aedile_engine::{Grant, UnknownGrant, value};
+use aedile_engine::{Grant, value};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
@@ -153,33 +153,39 @@ fn millis(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn bounded(text: &Option<String>, min_ms: u64) -> Result<Option<u64>, String> {
-    let parse = |text| match millis(text)? {
-        ms if (min_ms..=YEAR_MS).contains(&ms) => Ok(ms),
-        _ => {
-            let min = humantime::format_duration(Duration::from_millis(min_ms));
-            Err(format!("`{text}` is out of the range {min} to 365d"))
-        }
+    let Some(text) = text else {
+        return Ok(None);
     };
-    text.as_deref().map(parse).transpose()
+    let ms = millis(text)?;
+    if !(min_ms..=YEAR_MS).contains(&ms) {
+        let min = humantime::format_duration(Duration::from_millis(min_ms));
+        return Err(format!("`{text}` is out of the range {min} to 365d"));
+    }
+    Ok(Some(ms))
+}
+
+fn count(text: &str) -> Result<u64, String> {
+    text.parse()
+        .map_err(|_| format!("`{text}` is not a whole number"))
 }
 
 fn set_limit(name: &str, text: &str, limits: &mut LimitChanges) -> Result<(), String> {
-    let count = || {
-        text.parse()
-            .map_err(|_| format!("`{text}` is not a whole number"))
-    };
     let (limit, parsed) = match name {
         "memory" => (&mut limits.memory, value::size(text)),
         "cpu" => (&mut limits.cpu_ms, millis(text)),
         "wall" => (&mut limits.wall_ms, millis(text)),
         "host-call-bytes" => (&mut limits.host_call_bytes, value::size(text)),
         "log-bytes" => (&mut limits.log_bytes, value::size(text)),
-        "commands" => (&mut limits.commands, count()),
-        "storage-operations" => (&mut limits.storage_operations, count()),
+        "commands" => (&mut limits.commands, count(text)),
+        "storage-operations" => (&mut limits.storage_operations, count(text)),
         "kv-bytes" => (&mut limits.kv_bytes, value::size(text)),
         _ => return Err(format!("the limits are {}", LimitChanges::NAMES.join(", "))),
     };
-    *limit = (text != "default").then_some(parsed).transpose()?;
+    *limit = if text == "default" {
+        None
+    } else {
+        Some(parsed?)
+    };
     Ok(())
 }
 
@@ -224,17 +230,16 @@ impl Grants {
     }
 
     pub(crate) fn checked_names(&self) -> Result<Vec<String>, Error> {
-        let check = |name: &String| {
-            name.parse::<Grant>().map_err(|error: UnknownGrant| {
-                Error::Invalid(if name.contains('*') || name == "all" {
+        for name in &self.names {
+            if let Err(error) = name.parse::<Grant>() {
+                return Err(Error::Invalid(if name.contains('*') || name == "all" {
                     format!("{error}; wildcards are not supported, so name each grant")
                 } else {
                     error.to_string()
-                })
-            })?;
-            Ok(name.clone())
-        };
-        self.names.iter().map(check).collect()
+                }));
+            }
+        }
+        Ok(self.names.clone())
     }
 }
 

@@ -9,8 +9,8 @@ use crate::node::review;
 use crate::{Cluster, Editor, Error};
 
 fn module(name: &str) -> Option<&'static [u8]> {
-    let plugin = aedile_builtins::find(name)?;
-    plugin.needs_config().then_some(plugin.bytes)
+    let plugin = aedile_builtins::find(name).filter(|plugin| plugin.needs_config())?;
+    Some(plugin.bytes)
 }
 
 /// The settings that such a plugin's first configuration starts from. It stays disabled.

@@ -292,10 +292,12 @@ fn coexistence(node: &NodeSettings, view: &View, leases: &[LeaseStatus], finding
         findings.warn("dialect", obstacle, "");
     }
     let policy = LeasePolicy::of(view.state.dialect());
-    match node.take_over.then(|| policy.check_take_over()) {
-        Some(Ok(Some(warning))) => findings.warn(LEASE, warning, ""),
-        Some(Err(error)) => findings.error(LEASE, &error),
-        _ => {}
+    if node.take_over {
+        match policy.check_take_over() {
+            Ok(Some(warning)) => findings.warn(LEASE, warning, ""),
+            Ok(None) => {}
+            Err(error) => findings.error(LEASE, &error),
+        }
     }
     let stopped = match policy {
         LeasePolicy::Shared => return,

@@ -70,9 +70,11 @@ pub fn describe_counts(jobs: &[JobHealth]) -> String {
 /// Puts the failing jobs first and the late ones next, and leaves out the built-in plugins that a
 /// standalone cluster has no use for.
 pub fn listed_jobs(state: &State, jobs: &Jobs) -> Vec<JobHealth> {
-    let mut jobs = jobs.health();
-    let listing = Listing::of(state).with_jobs(&jobs);
-    jobs.retain(|job| listing.shows(Subject::Plugin(&job.plugin)));
+    let listing = Listing::of(state).with_jobs(jobs.health());
+    let listed = jobs
+        .health()
+        .filter(|job| listing.shows(Subject::Plugin(&job.plugin)));
+    let mut jobs = Vec::from_iter(listed.cloned());
     jobs.sort_by_key(|job| {
         (
             job.state != HealthState::Failing,

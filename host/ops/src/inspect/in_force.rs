@@ -154,14 +154,12 @@ impl Nodes {
 
     /// Warns about each node's plugin settings that a revision overrides.
     pub(crate) fn overrides(&self, state: &State) -> Vec<String> {
-        let of_node = |(node, config): &(NodeRecord, NodeConfig)| {
-            overrides(
-                state,
-                config,
-                &format!("the configuration of node {}", node.node),
-            )
-        };
-        self.0.iter().flat_map(of_node).collect()
+        let mut warnings = Vec::new();
+        for (node, config) in &self.0 {
+            let whose = format!("the configuration of node {}", node.node);
+            warnings.extend(overrides(state, config, &whose));
+        }
+        warnings
     }
 }
 
@@ -175,7 +173,10 @@ fn groups<'a>(values: impl Iterator<Item = (&'a NodeRecord, String)>) -> Option<
         .iter()
         .map(|(value, nodes)| format!("{value} on {}", nodes.join(" and ")))
         .collect();
-    (described.len() > 1).then(|| described.join(", "))
+    if described.len() < 2 {
+        return None;
+    }
+    Some(described.join(", "))
 }
 
 fn shown(value: &Option<String>) -> String {
@@ -193,32 +194,46 @@ fn revision(state: &State, name: &str) -> Option<Revision> {
 
 /// Warns about each setting in `config` that a revision replaces with another value.
 pub(crate) fn overrides(state: &State, config: &NodeConfig, whose: &str) -> Vec<String> {
-    let warning = |(name, configured): (&String, &Option<Record>)| {
-        let (configured, Revision { number, record }) =
-            (configured.as_ref()?, revision(state, name)?);
-        let mut unset = control::builtin_record(JobSpec::default(), Vec::new());
-        unset.spec.enabled =
-            aedile_builtins::find(name).is_none_or(|builtin| builtin.enabled_by_default());
-        let mut keys = differing(configured, &record);
-        keys.retain(|key| differing(configured, &unset).contains(key));
-        let limits = configured.spec.run_limits;
-        let has_schedule = keys.iter().any(|key| key == "schedule");
-        if !limits.is_empty() && limits != record.spec.run_limits && !has_schedule {
-            keys.push("schedule".to_owned());
-        }
-        if control::uses_local_settings(state, name, number) {
-            keys.retain(|key| key == "enabled");
-        }
-        (!keys.is_empty()).then(|| {
-            format!(
-                "revision {number} of {name} overrides `{}` under [plugins.{name}] in {whose}; see \
+    let mut warnings = Vec::new();
+    for (name, configured) in &config.plugins {
+        let (Some(configured), Some(revision)) = (configured, revision(state, name)) else {
+            continue;
+        };
+        let keys = overridden_keys(state, name, configured, &revision);
+        if !keys.is_empty() {
+            warnings.push(format!(
+                "revision {} of {name} overrides `{}` under [plugins.{name}] in {whose}; see \
                  `aedile plugin show {name}`, or return to the configuration with `aedile plugin \
                  remove {name}`",
+                revision.number,
                 keys.join("`, `")
-            )
-        })
-    };
-    config.plugins.iter().filter_map(warning).collect()
+            ));
+        }
+    }
+    warnings
+}
+
+/// The keys that a node's configuration sets, and to which the revision gives another value.
+fn overridden_keys(
+    state: &State,
+    name: &str,
+    configured: &Record,
+    revision: &Revision,
+) -> Vec<String> {
+    let mut unset = control::builtin_record(JobSpec::default(), Vec::new());
+    unset.spec.enabled =
+        aedile_builtins::find(name).is_none_or(|builtin| builtin.enabled_by_default());
+    let mut keys = differing(configured, &revision.record);
+    keys.retain(|key| differing(configured, &unset).contains(key));
+    let limits = configured.spec.run_limits;
+    let has_schedule = keys.iter().any(|key| key == "schedule");
+    if !limits.is_empty() && limits != revision.record.spec.run_limits && !has_schedule {
+        keys.push("schedule".to_owned());
+    }
+    if control::uses_local_settings(state, name, revision.number) {
+        keys.retain(|key| key == "enabled");
+    }
+    keys
 }
 
 /// The keys of a settings file in which two records differ. A built-in plugin's file has no grants.
@@ -235,27 +250,30 @@ fn differing(one: &Record, other: &Record) -> Vec<String> {
 
 /// The built-in plugins as a node with these would run them, after the revisions in `state`.
 pub(crate) fn builtins(configured: &[Builtin], standby: &[Builtin], state: &State) -> Vec<Builtin> {
-    let is_loaded = |name: &str| configured.iter().any(|builtin| builtin.name == name);
-    let in_force = |builtin: &Builtin| {
-        let loaded = is_loaded(&builtin.name);
-        let mut builtin = builtin.clone();
-        match revision(state, &builtin.name) {
-            None => return loaded.then_some(builtin),
-            Some(found) if control::uses_local_settings(state, &builtin.name, found.number) => {
-                builtin.settings.enabled = loaded && found.record.spec.enabled;
-            }
-            // A deployed module can give its configuration any meaning.
-            Some(found) if found.record.module.digest().is_some() => return None,
-            Some(found) => builtin.settings = found.record.checked_spec().ok()?,
+    let mut builtins = Vec::new();
+    for builtin in configured {
+        builtins.extend(builtin_in_force(builtin.clone(), true, state));
+    }
+    for builtin in standby {
+        if configured.iter().all(|loaded| loaded.name != builtin.name) {
+            builtins.extend(builtin_in_force(builtin.clone(), false, state));
         }
-        Some(builtin)
-    };
-    let unloaded = standby.iter().filter(|builtin| !is_loaded(&builtin.name));
-    configured
-        .iter()
-        .chain(unloaded)
-        .filter_map(in_force)
-        .collect()
+    }
+    builtins
+}
+
+fn builtin_in_force(mut builtin: Builtin, is_loaded: bool, state: &State) -> Option<Builtin> {
+    match revision(state, &builtin.name) {
+        None if is_loaded => {}
+        None => return None,
+        Some(found) if control::uses_local_settings(state, &builtin.name, found.number) => {
+            builtin.settings.enabled = is_loaded && found.record.spec.enabled;
+        }
+        // A deployed module can give its configuration any meaning.
+        Some(found) if found.record.module.digest().is_some() => return None,
+        Some(found) => builtin.settings = found.record.checked_spec().ok()?,
+    }
+    Some(builtin)
 }
 
 /// Describes an enabled built-in plugin of [`builtins`], and where its settings come from.

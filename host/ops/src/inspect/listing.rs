@@ -86,8 +86,8 @@ impl Listing {
 
     /// Also shows the jobs that are not off.
     #[must_use]
-    pub fn with_jobs(self, jobs: &[JobHealth]) -> Self {
-        let active = jobs.iter().filter(|job| job.state != HealthState::Off);
+    pub fn with_jobs<'a>(self, jobs: impl IntoIterator<Item = &'a JobHealth>) -> Self {
+        let active = jobs.into_iter().filter(|job| job.state != HealthState::Off);
         self.with_plugins(active.map(|job| job.plugin.as_str()))
     }
 

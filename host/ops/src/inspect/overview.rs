@@ -76,7 +76,7 @@ impl Overview {
     pub fn listing(&self) -> Listing {
         Listing::of(&self.view.state)
             .with_nodes(&self.nodes)
-            .with_jobs(&self.jobs.health())
+            .with_jobs(self.jobs.health())
     }
 
     /// A plugin's versions. `builtin` has the local settings of a built-in plugin.
@@ -290,7 +290,11 @@ impl Candidate {
         };
         Self {
             revision: number,
-            canary: (record.canary > 0).then_some(progress),
+            canary: if record.canary > 0 {
+                Some(progress)
+            } else {
+                None
+            },
             obstacle,
             differences: differences(live, Some(&record.promoted())),
             run_limits: record.spec.run_limits,

@@ -358,13 +358,13 @@ fn check_replaceable(
 }
 
 fn surplus_note(name: &str, surplus: &[String]) -> Option<String> {
-    (!surplus.is_empty()).then(|| {
-        format!(
-            "it keeps permissions that the file does not list; to remove them: aedile plugin \
-             revoke {name} {}",
-            surplus.join(" ")
-        )
-    })
+    if surplus.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "it keeps permissions that the file does not list; to remove them: aedile plugin revoke {name} {}",
+        surplus.join(" ")
+    ))
 }
 
 /// Notes on the operators' earlier changes that a deploy replaces.

@@ -96,12 +96,7 @@ impl Document {
         }
         let text = decode(bytes).map_err(|(line, reason)| (line, reason.to_owned()))?;
         let index = LineIndex::new(&text);
-        // The parser's own text quotes the line, which may have a secret.
-        let syntax = |error: toml::de::Error| {
-            let at = error.span().map_or(0, |span| span.start);
-            let message = format!("not valid TOML: {}{}", error.message(), hint(&text, at));
-            (index.line(at), message)
-        };
+        let syntax = |error| syntax_error(&error, &text, &index);
         let (mut document, mut lines) = (Self::default(), Vec::new());
         for (key, value) in DeTable::parse(&text).map_err(syntax)?.get_ref() {
             let fault = |message: String| (index.line(key.span().start), message);
@@ -147,6 +142,13 @@ impl Document {
         }
         Ok(document)
     }
+}
+
+/// The line and the message. The parser's own text quotes the line, which may have a secret.
+fn syntax_error(error: &toml::de::Error, text: &str, index: &LineIndex) -> (usize, String) {
+    let at = error.span().map_or(0, |span| span.start);
+    let message = format!("not valid TOML: {}{}", error.message(), hint(text, at));
+    (index.line(at), message)
 }
 
 /// Checks the name of a group.

@@ -49,18 +49,16 @@ fn can_delete(grants: &[Grant], record: &Record) -> bool {
 /// A job's live version, if that runs and can delete.
 fn deleting_version(state: &State, name: &str) -> Option<Record> {
     let record = Versions::of(state, name, None).live?.record;
-    let granted = || {
-        Vec::from_iter(
-            record
-                .spec
-                .grants
-                .iter()
-                .filter_map(|grant| grant.parse().ok()),
-        )
-    };
-    let requested = requested_grants(state, name, &record).unwrap_or_else(granted);
+    let requested = requested_grants(state, name, &record).unwrap_or_else(|| {
+        let granted = record.spec.grants.iter();
+        granted.filter_map(|grant| grant.parse().ok()).collect()
+    });
     let runs = record.spec.enabled && missing_grants(&requested, &record).is_empty();
-    (runs && can_delete(&requested, &record)).then_some(record)
+    if runs && can_delete(&requested, &record) {
+        Some(record)
+    } else {
+        None
+    }
 }
 
 /// Why `former` must not make way for its rename: it has a run that only it can finish or retry.
@@ -223,12 +221,14 @@ impl<'a> Absentees<'a> {
             None => ("if this is", self.by_module.get(module_of(name))?),
         };
         let risks = self.risks(old, report);
-        let text = format!(
+        if !new.spec.enabled || risks.is_empty() {
+            return None;
+        }
+        Some(format!(
             "warning: {opening} a rename of {}: {}",
             old.name,
             risks.join("; ")
-        );
-        (new.spec.enabled && !risks.is_empty()).then_some(text)
+        ))
     }
 
     /// What could go wrong if `new` is meant to replace `old`.

@@ -214,15 +214,21 @@ impl JobsPlan {
 
 /// The jobs that change.
 fn in_order_of_writing(jobs: &mut [Job]) -> Vec<&mut Job> {
-    let config = |job: &Job| match &job.step {
-        JobStep::Deploy(_, report) => report.record.spec.config.clone().into(),
-        _ => serde_json::Value::Null,
-    };
-    let configs: Vec<_> = jobs.iter().map(|job| (&*job.plugin, config(job))).collect();
+    let configs: Vec<_> = jobs
+        .iter()
+        .map(|job| (&*job.plugin, deployed_config(job)))
+        .collect();
     let mut ranked: Vec<_> = deployment_ranks(&configs).into_iter().zip(jobs).collect();
     ranked.retain(|(_, job)| job.outcome == JobOutcome::Valid);
     ranked.sort_by_key(|&(rank, _)| rank);
     ranked.into_iter().map(|(_, job)| job).collect()
+}
+
+fn deployed_config(job: &Job) -> serde_json::Value {
+    match &job.step {
+        JobStep::Deploy(_, report) => report.record.spec.config.clone().into(),
+        _ => serde_json::Value::Null,
+    }
 }
 
 /// Whether the command has written a revision that has since had a successful tick.

@@ -139,10 +139,11 @@ pub(crate) fn running(state: &State, nodes: &Nodes) -> Findings {
 
 /// The warning for a log whose dialect is only the default.
 pub(crate) fn guess_warning(state: &State) -> Option<&'static str> {
-    (state.configured_dialect().is_none()
-        && !Mode::of(state).is_claimed()
-        && state.dialect().is_prerelease())
-    .then_some(
+    let is_guessed = state.configured_dialect().is_none() && !Mode::of(state).is_claimed();
+    if !is_guessed || !state.dialect().is_prerelease() {
+        return None;
+    }
+    Some(
         "no PicoMQ node has started on this log, so any change is written in dialect `base`, which \
          PicoMQ 0.1.2 and later cannot read; set --dialect, or start PicoMQ once `aedile check` \
          passes. \

@@ -68,21 +68,20 @@ impl DatabaseAccess {
         metadata_file: Option<&Path>,
         entries: impl IntoIterator<Item = DatabaseEntry>,
     ) -> Self {
-        let list = |entry: DatabaseEntry| {
+        let mut by_name = BTreeMap::new();
+        for entry in entries {
             let address = Address::new(&entry, metadata_file);
             let database =
                 Database::new(Arc::new(address.clone()), entry.options, metadata.clone());
-            (
-                entry.name.clone(),
-                Listed {
-                    entry,
-                    address,
-                    database,
-                },
-            )
-        };
+            let listed = Listed {
+                entry,
+                address,
+                database,
+            };
+            by_name.insert(listed.entry.name.clone(), listed);
+        }
         Self {
-            by_name: Arc::new(Mutex::new(entries.into_iter().map(list).collect())),
+            by_name: Arc::new(Mutex::new(by_name)),
         }
     }
 
@@ -109,8 +108,10 @@ impl DatabaseAccess {
     /// The database with this name, if it is listed for the plugin.
     pub fn lookup(&self, plugin: &str, name: &str) -> Option<Database> {
         let by_name = self.by_name();
-        let listed = by_name.get(name)?;
-        listed.entry.lists(plugin).then(|| listed.database.clone())
+        let listed = by_name
+            .get(name)
+            .filter(|listed| listed.entry.lists(plugin))?;
+        Some(listed.database.clone())
     }
 
     /// The names of the databases that are listed for the plugin, in order.

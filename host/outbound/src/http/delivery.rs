@@ -65,15 +65,14 @@ pub(super) fn connect<C, E>(
     connection: impl Future<Output = Result<C, E>>,
 ) -> impl Future<Output = Result<C, E>> {
     let request = CONNECTING.try_with(Pending::clone).ok();
-    let set = move |may_be_carried_out| {
-        if let Some(request) = &request {
-            request.set(may_be_carried_out);
-        }
-    };
-    set(false);
+    if let Some(request) = &request {
+        request.set(false);
+    }
     async move {
         let connection = connection.await?;
-        set(true);
+        if let Some(request) = &request {
+            request.set(true);
+        }
         Ok(connection)
     }
 }

@@ -55,22 +55,23 @@ impl Outbound {
 
     /// Describes the entries that cannot work. Reads their secrets.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let warning = |rule: &Arc<Rule>| {
-            let reason = match self.protected.check_name(&rule.origin) {
-                Ok(()) => match Secrets::read(&rule.secrets, &rule.origin) {
-                    Ok(secrets) => secrets.warning()?,
-                    Err(reason) => reason,
-                },
-                Err(error) => error.message,
-            };
-            Some(format!(
-                "--http-allow {}={}: {reason}",
-                rule.plugin, rule.origin
-            ))
-        };
         let hint = (self.rules.iter()).find_map(|rule| self.proxy.hint(&rule.origin));
-        let warnings = self.rules.iter().filter_map(warning);
+        let warnings = self.rules.iter().filter_map(|rule| self.warning(rule));
         warnings.chain(hint.map(str::to_owned)).collect()
+    }
+
+    fn warning(&self, rule: &Rule) -> Option<String> {
+        let reason = match self.protected.check_name(&rule.origin) {
+            Ok(()) => match Secrets::read(&rule.secrets, &rule.origin) {
+                Ok(secrets) => secrets.warning()?,
+                Err(reason) => reason,
+            },
+            Err(error) => error.message,
+        };
+        Some(format!(
+            "--http-allow {}={}: {reason}",
+            rule.plugin, rule.origin
+        ))
     }
 
     /// Makes the checks that need neither the network nor the secrets. With `assume_listed`,
@@ -355,8 +356,10 @@ fn build(request: &CheckedRequest, secrets: &Secrets, handling: &Handling) -> re
 /// The target of a redirect.
 fn location(response: &reqwest::Response) -> Option<String> {
     let location = response.headers().get(header::LOCATION)?;
-    matches!(response.status().as_u16(), 301..=303 | 307 | 308)
-        .then(|| String::from_utf8_lossy(location.as_bytes()).into_owned())
+    match response.status().as_u16() {
+        301..=303 | 307 | 308 => Some(String::from_utf8_lossy(location.as_bytes()).into_owned()),
+        _ => None,
+    }
 }
 
 /// Runs work that changes nothing, so it may outlive a cancelled request.

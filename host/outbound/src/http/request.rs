@@ -116,17 +116,11 @@ impl CheckedRequest {
 
     /// Points the request at a redirect's target. The caller checks the new origin.
     pub(super) fn redirect(&mut self, status: StatusCode, location: &str) -> Result<(), CallError> {
-        let refused = |reason: &str| {
-            CallError::new(
-                ErrorKind::Denied,
-                format!("{} redirects {reason}", self.origin),
-            )
+        let Some((url, origin)) = self.target(location) else {
+            return Err(self.refused_redirect("to an invalid URL"));
         };
-        let (url, origin) = self
-            .target(location)
-            .ok_or_else(|| refused("to an invalid URL"))?;
         if self.origin.tls && !origin.tls {
-            return Err(refused("from HTTPS to HTTP"));
+            return Err(self.refused_redirect("from HTTPS to HTTP"));
         }
         if origin != self.origin {
             self.headers.remove(header::AUTHORIZATION);
@@ -150,12 +144,20 @@ impl CheckedRequest {
         self.origin = origin;
         Ok(())
     }
+
+    fn refused_redirect(&self, reason: &str) -> CallError {
+        let message = format!("{} redirects {reason}", self.origin);
+        CallError::new(ErrorKind::Denied, message)
+    }
 }
 
 pub(super) fn normalize(mut url: Url) -> Option<(Url, Origin)> {
     let origin = Origin::of(&url)?;
     url.set_host(Some(&origin.host)).ok()?;
-    (url.as_str().len() <= MAX_URL_BYTES).then_some((url, origin))
+    if url.as_str().len() > MAX_URL_BYTES {
+        return None;
+    }
+    Some((url, origin))
 }
 
 fn parse_headers(given: &[Header]) -> Result<HeaderMap, CallError> {

@@ -109,26 +109,11 @@ impl PicomqApi {
         offset: u64,
         batch: Bytes,
     ) -> Result<u64, AppendError> {
-        let send = async |node: &Url| {
-            let request = self.0.client.post(route.url(node)).body(batch.clone());
-            let request = request
-                .header(CONTENT_TYPE, BATCH_TYPE)
-                .header("Pico-Match-Seq", offset);
-            request.send().await.map_err(|error| {
-                if error.is_connect() {
-                    AppendError::Failed(CallError::new(
-                        ErrorKind::Unavailable,
-                        super::describe(&error),
-                    ))
-                } else {
-                    AppendError::Unknown(super::describe(&error))
-                }
-            })
-        };
-        let mut response = send(&self.0.base).await?;
+        let mut response = self.post(route.url(&self.0.base), offset, &batch).await?;
         if response.status() == StatusCode::TEMPORARY_REDIRECT {
             let owner = self.redirect_target(&response, route, state);
-            response = send(&owner.map_err(|refusal| AppendError::Failed(refusal.into()))?).await?;
+            let owner = owner.map_err(|refusal| AppendError::Failed(refusal.into()))?;
+            response = self.post(route.url(&owner), offset, &batch).await?;
         }
         let start = header(&response, "Pico-Start-Seq");
         match (
@@ -145,6 +130,21 @@ impl PicomqApi {
                 response.status()
             ))),
         }
+    }
+
+    async fn post(&self, url: Url, offset: u64, batch: &Bytes) -> Result<Response, AppendError> {
+        let request = self.0.client.post(url).body(batch.clone());
+        let request = request
+            .header(CONTENT_TYPE, BATCH_TYPE)
+            .header("Pico-Match-Seq", offset);
+        request.send().await.map_err(|error| {
+            let reason = super::describe(&error);
+            if error.is_connect() {
+                AppendError::Failed(CallError::new(ErrorKind::Unavailable, reason))
+            } else {
+                AppendError::Unknown(reason)
+            }
+        })
     }
 }
 

@@ -74,10 +74,6 @@ impl PicomqApi {
         token: Option<&str>,
         ca: Option<&[u8]>,
     ) -> Result<Self, RuntimeError> {
-        let invalid = |option, reason: &str| RuntimeError::Option {
-            option,
-            reason: reason.to_owned(),
-        };
         let base = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))
@@ -178,16 +174,19 @@ impl PicomqApi {
         route: &Route,
         state: &State,
     ) -> Result<Response, Refusal> {
-        let send = async |node: &Url| {
-            let request = self.0.client.request(method.clone(), route.url(node));
-            request.send().await.map_err(|error| describe(&error))
-        };
-        let response = send(&self.0.base).await.map_err(Refusal::Cluster)?;
+        let response = self.send(method.clone(), route.url(&self.0.base)).await;
+        let response = response.map_err(Refusal::Cluster)?;
         if response.status() != StatusCode::TEMPORARY_REDIRECT {
             return Ok(response);
         }
         let owner = self.redirect_target(&response, route, state)?;
-        send(&owner).await.map_err(Refusal::Stream)
+        let response = self.send(method, route.url(&owner)).await;
+        response.map_err(Refusal::Stream)
+    }
+
+    async fn send(&self, method: Method, url: Url) -> Result<Response, String> {
+        let request = self.0.client.request(method, url);
+        request.send().await.map_err(|error| describe(&error))
     }
 
     /// The token goes only to this cluster's nodes, and never from HTTPS to HTTP.
@@ -199,16 +198,12 @@ impl PicomqApi {
     ) -> Result<Url, Refusal> {
         let target = header::<Url>(response, LOCATION.as_str());
         let schemes = [self.0.base.scheme(), "https"];
-        // Nodes behind one gateway differ only in their paths.
-        let is_target = |node: &Url| {
-            target.as_ref().is_some_and(|target| {
-                target.origin() == node.origin() && target.path() == route.url(node).path()
-            })
-        };
         state
             .live_nodes()
             .filter_map(|(_, node)| Url::parse(&node.http_address).ok())
-            .find(|node| is_target(node) && schemes.contains(&node.scheme()))
+            .find(|node| {
+                is_target(target.as_ref(), node, route) && schemes.contains(&node.scheme())
+            })
             .ok_or_else(|| {
                 Refusal::Cluster(format!(
                     "{} redirects to an address that is not a live node in this database, or \
@@ -298,6 +293,18 @@ impl PicomqApi {
             self.0.base
         ))
     }
+}
+
+fn invalid(option: &'static str, reason: &str) -> RuntimeError {
+    let reason = reason.to_owned();
+    RuntimeError::Option { option, reason }
+}
+
+/// Whether a redirect leads to this node. Nodes behind one gateway differ only in their paths.
+fn is_target(target: Option<&Url>, node: &Url, route: &Route) -> bool {
+    target.is_some_and(|target| {
+        target.origin() == node.origin() && target.path() == route.url(node).path()
+    })
 }
 
 fn header<T: std::str::FromStr>(response: &Response, name: &str) -> Option<T> {

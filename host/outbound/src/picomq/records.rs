@@ -109,25 +109,34 @@ fn is_ordered(records: &[StreamRecord], offsets: Range<u64>) -> bool {
 
 /// Keeps the first records that fit in a page.
 pub fn fit((mut records, next): Batch, limit: usize, max_bytes: usize) -> Result<Batch, CallError> {
-    let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
-    let mut total = 0;
-    let fits = |record: &&StreamRecord| {
-        let headers = record.headers.iter();
-        let headers = headers
-            .map(|header| size_of::<RecordHeader>() + header.name.len() + length(&header.value));
-        total += size_of::<StreamRecord>()
-            + length(&record.key)
-            + length(&record.body)
-            + headers.sum::<usize>();
-        total <= max_bytes
-    };
-    let count = records.iter().take(limit).take_while(fits).count();
+    let (mut count, mut total) = (0, 0);
+    for record in records.iter().take(limit) {
+        total += size(record);
+        if total > max_bytes {
+            break;
+        }
+        count += 1;
+    }
     let next = records.get(count).map_or(next, |record| record.offset);
     if count == 0 && !records.is_empty() {
         return Err(too_large(next, max_bytes));
     }
     records.truncate(count);
     Ok((records, next))
+}
+
+/// The bytes that a record takes in memory.
+fn size(record: &StreamRecord) -> usize {
+    let mut size =
+        size_of::<StreamRecord>() + length(record.key.as_deref()) + length(record.body.as_deref());
+    for header in &record.headers {
+        size += size_of::<RecordHeader>() + header.name.len() + length(header.value.as_deref());
+    }
+    size
+}
+
+fn length(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(0, <[u8]>::len)
 }
 
 /// A field is text under its own name, or Base64 under that name with `_b64`.
@@ -170,25 +179,25 @@ fn decode(body: &[u8]) -> Option<Vec<StreamRecord>> {
 
 impl Encoded {
     fn decode(self) -> Result<StreamRecord, base64::DecodeError> {
-        let bytes = |text: Option<String>, base64: Option<String>| match base64 {
-            Some(base64) => STANDARD.decode(base64).map(Some),
-            None => Ok(text.map(String::into_bytes)),
-        };
         let mut headers = Vec::new();
-        let mut add = |name, text, base64| {
-            bytes(text, base64).map(|value| headers.push(RecordHeader { name, value }))
-        };
         match self.headers {
-            Some(Headers::ByName(all)) => all
-                .into_iter()
-                .try_for_each(|(name, text)| add(name, Some(text), None))?,
-            Some(Headers::Listed(all)) => all
-                .into_iter()
-                .try_for_each(|header| add(header.name, header.value, header.value_b64))?,
+            Some(Headers::ByName(all)) => {
+                for (name, text) in all {
+                    let value = Some(text.into_bytes());
+                    headers.push(RecordHeader { name, value });
+                }
+            }
+            Some(Headers::Listed(all)) => {
+                for header in all {
+                    let (name, value) = (header.name, bytes(header.value, header.value_b64)?);
+                    headers.push(RecordHeader { name, value });
+                }
+            }
             None => {}
         }
         for (name, base64) in self.headers_b64 {
-            add(name, None, Some(base64))?;
+            let value = Some(STANDARD.decode(base64)?);
+            headers.push(RecordHeader { name, value });
         }
         Ok(StreamRecord {
             offset: self.seq,
@@ -197,6 +206,16 @@ impl Encoded {
             headers,
             body: bytes(self.body, self.body_b64)?,
         })
+    }
+}
+
+fn bytes(
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Option<Vec<u8>>, base64::DecodeError> {
+    match base64 {
+        Some(base64) => STANDARD.decode(base64).map(Some),
+        None => Ok(text.map(String::into_bytes)),
     }
 }
 

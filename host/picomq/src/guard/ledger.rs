@@ -124,11 +124,6 @@ impl<B: Backend> Gc<B> {
             return;
         }
         let state = &self.guards.backend.latest().state;
-        let has_own_delete = |id| {
-            state
-                .mark(id)
-                .is_some_and(|(_, operation)| operation != Operation::KeepData)
-        };
         let composite_of: HashMap<ObjectId, ObjectId> = candidates
             .iter()
             .filter_map(|candidate| Some((candidate.id, candidate.part_of?)))
@@ -140,7 +135,7 @@ impl<B: Backend> Gc<B> {
                 continue;
             }
             if let Some(&composite) = composite_of.get(&id)
-                && !has_own_delete(id)
+                && !has_own_delete(state, id)
             {
                 let parts = uncounted.parts.entry(composite).or_default();
                 parts
@@ -234,4 +229,8 @@ impl<B: Backend> Gc<B> {
             tracing::warn!(plugin, %reason, "failed to store the total of reclaimed bytes");
         }
     }
+}
+
+fn has_own_delete(state: &State, id: ObjectId) -> bool {
+    matches!(state.mark(id), Some((_, operation)) if operation != Operation::KeepData)
 }

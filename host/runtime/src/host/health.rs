@@ -60,7 +60,8 @@ async fn read(cache: &HealthCache) -> Result<Arc<[JobHealth]>, BackendError> {
     }
     let now = cache.now();
     let heartbeats = Heartbeats::stored(&nodes, &leases, now);
-    let mut jobs = Jobs::join(&log.view().state, &cache.known(), heartbeats, now).health();
+    let joined = Jobs::join(&log.view().state, &cache.known(), heartbeats, now);
+    let mut jobs = Vec::from_iter(joined.health().cloned());
     let freezes = recent_freezes(cache, &leases).await;
     for job in &mut jobs {
         if let (HealthState::Late, Some(since), Some(reason)) =

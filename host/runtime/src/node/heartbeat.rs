@@ -324,7 +324,11 @@ fn summarize(context: &NodeContext, status: &Status) -> Summary {
     Summary {
         may_have_copy: context.admission.may_have_copy(&context.deps.log),
         role: status.role,
-        ineligible_reason: (status.role == Role::Ineligible).then(|| status.detail.clone()),
+        ineligible_reason: if status.role == Role::Ineligible {
+            Some(status.detail.clone())
+        } else {
+            None
+        },
         epoch: status.epoch,
         reloads: aedile_log::reloads(&context.deps.log),
         named_leases: named.collect(),

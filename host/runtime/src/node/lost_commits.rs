@@ -145,11 +145,12 @@ impl WaitWriter<'_> {
         let mut requests = None;
         // If no deployment has survived, the lost one gives the operator something to enable.
         let deployed = [self.current, self.former].into_iter().find_map(|state| {
-            let latest = control::history(state, plugin)
-                .into_iter()
-                .flatten()
-                .next_back()?;
-            (!latest.record.removed).then_some((state, latest))
+            let history = control::history(state, plugin).into_iter();
+            let latest = history.flatten().next_back()?;
+            if latest.record.removed {
+                return None;
+            }
+            Some((state, latest))
         });
         let (record, remedy) = if let Some((state, latest)) = deployed {
             requests = requested_grants(state, plugin, &latest.record);

@@ -163,12 +163,11 @@ async fn run_admitted(
 fn check_selection(context: &NodeContext) -> Result<(), RuntimeError> {
     let only = &context.deps.options.only_jobs;
     let set = (context.plugins).for_single_pass(&context.deps.log.view().state, only);
-    let runs = |name: &String| {
+    match only.iter().find(|name| {
         set.plugins
-            .get(name)
-            .is_some_and(|plugin| plugin.settings.enabled)
-    };
-    match only.iter().find(|name| !runs(name)) {
+            .get(*name)
+            .is_none_or(|job| !job.settings.enabled)
+    }) {
         None => Ok(()),
         Some(name) => Err(RuntimeError::Option {
             option: "only",
@@ -332,20 +331,13 @@ async fn lead(
         .and(tasks.gc.refresh_retention(0).await)
     {
         match error {
-            BackendError::LeaseLost if stop.is_cancelled() => return Err(RuntimeError::Stopped),
-            BackendError::LeaseLost => return Err(RuntimeError::LeaseLost),
+            BackendError::LeaseLost => return Err(interruption(stop)),
             BackendError::Unavailable(reason) => {
                 tracing::warn!(%reason, "failed to update parked and held objects");
             }
         }
     }
-    let interrupted = |_| {
-        if stop.is_cancelled() {
-            RuntimeError::Stopped
-        } else {
-            RuntimeError::LeaseLost
-        }
-    };
+    let interrupted = |_| interruption(stop);
     let leader = Leader {
         tasks: tasks.clone(),
         identity,
@@ -425,4 +417,13 @@ async fn lead(
         }
     };
     Ok((outcome, pass.stopped))
+}
+
+/// Why a pass has lost its authority.
+fn interruption(stop: &CancellationToken) -> RuntimeError {
+    if stop.is_cancelled() {
+        RuntimeError::Stopped
+    } else {
+        RuntimeError::LeaseLost
+    }
 }

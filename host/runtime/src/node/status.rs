@@ -83,7 +83,7 @@ impl<'a> StatusBuilder<'a> {
         status.store_notes = deps.store.notes();
         let notes = leases.find_in_terms(|term| {
             let notes = term.parts.notes();
-            (!notes.is_empty()).then_some(notes)
+            if notes.is_empty() { None } else { Some(notes) }
         });
         status.store_notes.extend(notes.unwrap_or_default());
         status.orphans = leases
@@ -142,23 +142,25 @@ impl<'a> StatusBuilder<'a> {
     /// The sequence number of the oldest mark that is due for deletion.
     pub(crate) fn oldest_due(&self) -> Option<u64> {
         let parked = self.context.parked.of(&self.view.state);
-        let left = |id: ObjectId| {
-            parked.get(id).is_some()
-                || is_conflict(&self.view.state, id)
-                || self
-                    .context
-                    .deferred
-                    .why(id.0)
-                    .is_some_and(|why| why.waits())
-        };
         let held = self.held().into_iter().map(|(id, ..)| id);
         let held: BTreeSet<ObjectId> = held.collect();
         let cutoff = self.window().map_or(u64::MAX, |window| window.ripe);
         let mut marks = self.view.state.marks_after(None);
         marks
-            .find(|(_, id, _)| !held.contains(id) && !left(*id))
+            .find(|(_, id, _)| {
+                !held.contains(id) && parked.get(*id).is_none() && !self.is_left_alone(*id)
+            })
             .map(|(place, ..)| place)
             .filter(|place| *place < cutoff)
+    }
+
+    fn is_left_alone(&self, id: ObjectId) -> bool {
+        is_conflict(&self.view.state, id)
+            || self
+                .context
+                .deferred
+                .why(id.0)
+                .is_some_and(|why| why.waits())
     }
 
     fn stop_file(&self, stops: &StopList, set: &JobSet) -> Option<StopFile> {

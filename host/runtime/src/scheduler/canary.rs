@@ -44,7 +44,10 @@ pub(super) fn with_progress<T>(
     change: impl FnOnce(&mut CanaryProgress) -> T,
 ) -> Option<T> {
     let changed = stats.canary(canary.loaded.name(), |progress| {
-        (progress.revision == canary.revision).then(|| change(progress))
+        if progress.revision != canary.revision {
+            return None;
+        }
+        Some(change(progress))
     });
     changed.flatten()
 }
@@ -100,7 +103,7 @@ pub(crate) async fn step(
         }
     };
     let new = plan(&canary.loaded).await;
-    if new.end.lost {
+    if new.end.is_lost() {
         return CanaryStep::Interrupted;
     }
     if let (Some(reason), 0) = (&new.answers.outage, new.answers.records) {
@@ -111,7 +114,7 @@ pub(crate) async fn step(
     } else {
         Some(plan(loaded).await)
     };
-    if live.as_ref().is_some_and(|live| live.end.lost) {
+    if live.as_ref().is_some_and(|live| live.end.is_lost()) {
         return CanaryStep::Interrupted;
     }
     let text = &new.end.text;

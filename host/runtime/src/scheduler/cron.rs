@@ -62,7 +62,11 @@ pub(crate) fn next(cron: &Cron, done: UnixMillis, now: UnixMillis) -> Option<Nex
 /// The recorded time up to which runs have ended, if it is plausible.
 pub(super) fn noted(state: &State, name: &str, now: UnixMillis) -> Option<UnixMillis> {
     let time = UnixMillis(parse_time(state.kv_get(&format!("{DONE_PREFIX}{name}"))?)?);
-    last_run::is_plausible(time, now).then_some(time)
+    if last_run::is_plausible(time, now) {
+        Some(time)
+    } else {
+        None
+    }
 }
 
 /// The same local time as `noted` by this node's zone rules, so that a correction of the rules
@@ -124,14 +128,9 @@ pub(super) fn due_before_disable(
     now: UnixMillis,
 ) -> Vec<(UnixMillis, UnixMillis)> {
     let ended = last_ended(state, loaded, cron, now);
-    let is_same_schedule = |record: &Record| {
-        !record.removed
-            && record.spec.schedule.cron.is_some()
-            && record.spec.schedule.cron == loaded.settings.schedule.cron
-    };
     let in_force = records(state, loaded.name(), loaded.revision.unwrap_or(0)).filter(is_in_force);
     let (mut periods, mut end) = (Vec::new(), None);
-    for record in in_force.take_while(is_same_schedule) {
+    for record in in_force.take_while(|record| has_same_cron(record, loaded)) {
         let set = UnixMillis(record.at_ms);
         if let Some(end) = end.filter(|_| record.spec.enabled) {
             periods.push((ended.unwrap_or(set).max(set), end));
@@ -145,6 +144,11 @@ pub(super) fn due_before_disable(
     }
     periods.retain(|&(start, end)| cron.after(start).is_some_and(|time| time <= end.min(now)));
     periods
+}
+
+fn has_same_cron(record: &Record, loaded: &LoadedJob) -> bool {
+    let cron = &record.spec.schedule.cron;
+    !record.removed && cron.is_some() && *cron == loaded.settings.schedule.cron
 }
 
 /// The time up to which no run is owed: the last completed run, or when the schedule was set.
@@ -182,8 +186,10 @@ pub(crate) fn done(
 /// The command that records the current schedule, unless it is recorded already.
 pub(super) fn begin(state: &State, loaded: &LoadedJob) -> Option<Command> {
     let (name, text) = (loaded.name(), loaded.timetable.text());
-    let is_new = recorded_schedule(state, name) != Some(text.as_bytes());
-    is_new.then(|| last_run::put(SCHEDULE_PREFIX, name, text))
+    if recorded_schedule(state, name) == Some(text.as_bytes()) {
+        return None;
+    }
+    Some(last_run::put(SCHEDULE_PREFIX, name, text))
 }
 
 /// A directory or built-in plugin, without its module.
@@ -201,14 +207,15 @@ pub(super) fn local(set: &JobSet) -> impl Iterator<Item = &LoadedJob> {
 }
 
 pub(super) fn local_plugins(set: &JobSet) -> LocalPlugins {
-    let entry = |plugin: &LoadedJob| {
-        let local = LocalPlugin {
+    let mut plugins = LocalPlugins::new();
+    for plugin in local(set) {
+        let entry = LocalPlugin {
             origin: plugin.origin.clone(),
             is_idempotent: plugin.is_idempotent(),
         };
-        (plugin.name().to_owned(), local)
-    };
-    local(set).map(entry).collect()
+        plugins.insert(plugin.name().to_owned(), entry);
+    }
+    plugins
 }
 
 /// The plugins whose files have disappeared. One that is merely absent or fails to load here may be
@@ -217,12 +224,10 @@ pub(super) fn removed<'a>(
     before: &'a LocalPlugins,
     now: &'a JobSet,
 ) -> impl Iterator<Item = &'a str> {
-    let is_removed = |&(name, plugin): &(&String, &LocalPlugin)| {
-        !now.plugins.contains_key(name) && !has_problem(now, name, &plugin.origin)
-    };
     before
         .iter()
-        .filter(is_removed)
+        .filter(|(name, _)| !now.plugins.contains_key(*name))
+        .filter(|(name, plugin)| !has_problem(now, name, &plugin.origin))
         .map(|(name, _)| name.as_str())
 }
 
@@ -241,10 +246,11 @@ pub(super) async fn suspend_inactive<B: Backend>(
     now: &JobSet,
 ) -> bool {
     let present = local(now).map(|plugin| {
-        (
-            plugin.name(),
-            plugin.settings.enabled.then_some(&plugin.timetable),
-        )
+        if plugin.settings.enabled {
+            (plugin.name(), Some(&plugin.timetable))
+        } else {
+            (plugin.name(), None)
+        }
     });
     let view = guards.backend.latest();
     let mut commands = Vec::new();

@@ -86,12 +86,13 @@ mod tests {
     use super::*;
 
     fn tick(gauges: impl IntoIterator<Item = impl Into<String>>, more: bool) -> TickResult {
-        TickResult {
-            gauges: gauges.into_iter().map(|key| (key.into(), 1.0)).collect(),
-            counters: [("runs".to_owned(), 1)].into(),
-            more,
-            ..TickResult::for_test("", None, false)
+        let mut ticked = TickResult::for_test("", None, false);
+        ticked.gauges = gauges.into_iter().map(|key| (key.into(), 1.0)).collect();
+        ticked.counters = [("runs".to_owned(), 1)].into();
+        if more {
+            ticked.end.outcome = aedile_control::RunOutcome::More;
         }
+        ticked
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl JobTask {
         let set = self.set.borrow_and_update().clone();
         let loaded = set.plugins.get(&self.name)?.clone();
         let may_run = loaded.is_led_by(self.term.lease.as_deref()) && self.may_tick();
-        may_run.then_some((loaded, set))
+        if may_run { Some((loaded, set)) } else { None }
     }
 
     fn may_tick(&self) -> bool {
@@ -391,7 +391,7 @@ impl JobTask {
         let is_disabled = self.stop.is_cancelled()
             && !term.soft.is_cancelled()
             && term.guards.authority().is_ok();
-        let was_halted = ticked.end.lost && (halt.is_cancelled() || is_disabled);
+        let was_halted = ticked.end.is_lost() && (halt.is_cancelled() || is_disabled);
         if was_halted {
             ticked.end.text = ticked.end.text.replacen(LEASE_LOST, HALTED, 1);
         }
@@ -412,7 +412,7 @@ impl JobTask {
             tracing::warn!(plugin, "job keeps reporting more work but does none");
         }
         self.runner.settle(loaded, &ticked).await;
-        if ticked.end.lost && !was_halted {
+        if ticked.end.is_lost() && !was_halted {
             return None;
         }
         rollout::judge(&term, loaded, &ticked, &self.stop).await;
@@ -498,12 +498,12 @@ fn has_same_live_version(one: &LoadedJob, other: &LoadedJob) -> bool {
 
 /// How long a tick of the live version or its canary can take, with its waits.
 fn longest_tick(loaded: &LoadedJob) -> Duration {
-    let longest = |loaded: &LoadedJob| {
-        let limits = loaded.settings.limits.applied();
-        2 * limits.wall + limits.grace
-    };
-    let canary = loaded.canary.as_ref();
-    longest(loaded).max(canary.map_or(Duration::ZERO, |canary| longest(&canary.loaded)))
+    let limits = loaded.settings.limits.applied();
+    let own = 2 * limits.wall + limits.grace;
+    match &loaded.canary {
+        Some(canary) => own.max(longest_tick(&canary.loaded)),
+        None => own,
+    }
 }
 
 /// Completes when the stop file lists the plugin.

@@ -126,7 +126,7 @@ impl<'a, C: Fn() -> Control + Send> Pass<'a, C> {
             }
             if let Some(trigger) = claimed {
                 let ticked = self.run_tick(loaded, RunTrigger::Request, trigger).await;
-                if ticked.end.lost {
+                if ticked.end.is_lost() {
                     return Err(BackendError::LeaseLost);
                 }
                 if ticked.status() == TickStatus::Waiting

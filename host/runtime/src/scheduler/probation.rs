@@ -46,7 +46,7 @@ impl Probation {
     pub(crate) fn judge(&mut self, ticked: &TickResult, after: u32) -> ProbationVerdict {
         let mut items = std::mem::take(&mut self.items);
         items.add(ticked.items());
-        if ticked.more || ticked.end.is_pause() {
+        if ticked.end.wants_more() || ticked.end.is_pause() {
             self.items = items;
         }
         match ticked.end.failure {

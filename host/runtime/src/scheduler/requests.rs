@@ -559,9 +559,13 @@ fn refusal(request: &Pending, loaded: &LoadedJob, state: &State) -> Option<Strin
     {
         return Some(failed.refusal(loaded.name(), "--force"));
     }
-    let version = &loaded.manifest().version;
-    (request.stored.input.is_some() && !reads_input(loaded))
-        .then(|| format!("version {version} would ignore the input: it does not request run.input"))
+    if request.stored.input.is_some() && !reads_input(loaded) {
+        let version = &loaded.manifest().version;
+        return Some(format!(
+            "version {version} would ignore the input: it does not request run.input"
+        ));
+    }
+    None
 }
 
 /// Whether the metadata may have lost what a request has done without a key. An operator who resumes
@@ -597,10 +601,10 @@ fn give_up(request: &Pending) -> RequestedRun {
 }
 
 fn cancellation(request: &Pending, state: &State, set: &JobSet) -> Option<String> {
-    let is_orphaned = set.orphaned_requests.contains(&request.key);
-    request
-        .cancellation(state)
-        .or_else(|| is_orphaned.then(|| FILE_REMOVED.to_owned()))
+    match request.cancellation(state) {
+        None if set.orphaned_requests.contains(&request.key) => Some(FILE_REMOVED.to_owned()),
+        reason => reason,
+    }
 }
 
 /// Whether an input has any effect. The host itself reads the approval of an orphan sweep.

@@ -30,7 +30,7 @@ impl PassActivity {
     pub(super) fn add(&mut self, loaded: &LoadedJob, ticked: &TickResult) {
         self.has_acted_outside |= ticked.noted.has_acted_outside();
         self.has_run_sql |= ticked.noted.has_run_sql();
-        self.reports_more |= loaded.is_builtin || ticked.more;
+        self.reports_more |= loaded.is_builtin || ticked.end.wants_more();
         self.changed_keys = ticked.noted.has_changed_keys();
     }
 

@@ -33,8 +33,8 @@ impl RevisionWriter<'_> {
     /// Revision `number`, unless a newer one has superseded it.
     fn newest(&self, number: u64) -> Option<Revision> {
         let state = &self.term.guards.backend.log.view().state;
-        let newest = control::latest(state, self.running.name())?.ok()?;
-        (newest.number == number).then_some(newest)
+        let newest = control::latest(state, self.running.name())?.ok();
+        newest.filter(|newest| newest.number == number)
     }
 
     /// Replaces a failing revision with an earlier one that can run.

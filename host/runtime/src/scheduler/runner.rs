@@ -343,7 +343,7 @@ impl Runner {
                     leader.stats.set_wait(loaded.name(), None);
                 }
             };
-            let health = counts.then_some(&self.health);
+            let health = if counts { Some(&self.health) } else { None };
             observe(ticking, &resumed, end_wait, health).await
         };
         let context = match current.get() {

@@ -147,7 +147,11 @@ impl OpenEntry {
             storage_requests: sums.requests,
             peak_memory: sums.peak_memory as u64,
             log_dropped: sums.log_dropped,
-            requests: (!sums.asked.is_empty()).then(|| self.request_ids.clone()),
+            requests: if sums.asked.is_empty() {
+                None
+            } else {
+                Some(self.request_ids.clone())
+            },
             asked_by: sums.asked.clone(),
             revision: self.revision,
             ..sums.noted.clone().into_detail()

@@ -69,8 +69,6 @@ pub struct TickResult {
     pub took: Duration,
     /// How it ended.
     pub end: TickOutcome,
-    /// Whether it has asked for another tick.
-    pub more: bool,
     /// Whether it had been asked to stop by the time it ended.
     pub(crate) was_stopped: bool,
     /// The items that it reported as done.
@@ -101,8 +99,8 @@ impl TickResult {
             Some(Failure::Reject | Failure::Fault) => TickStatus::Failed,
             None if self.end.is_pause() => TickStatus::Paused(self.work()),
             None if self.end.wait.is_some() => TickStatus::Waiting,
-            None if self.end.lost => TickStatus::Interrupted,
-            None if !self.more => TickStatus::Finished,
+            None if self.end.is_lost() => TickStatus::Interrupted,
+            None if !self.end.wants_more() => TickStatus::Finished,
             None if self.was_stopped => TickStatus::Interrupted,
             None => TickStatus::More(self.work()),
         }
@@ -123,7 +121,7 @@ impl TickResult {
         match self.status() {
             TickStatus::More(Work::None) => self.context.requests.is_empty(),
             TickStatus::Paused(_) => true,
-            _ => self.more,
+            _ => self.end.wants_more(),
         }
     }
 
@@ -131,7 +129,7 @@ impl TickResult {
     pub(crate) fn is_inconclusive(&self) -> bool {
         match self.status() {
             TickStatus::Paused(_) => self.items() == Items::default(),
-            _ => self.end.lost || self.end.wait.is_some(),
+            _ => self.end.is_lost() || self.end.wait.is_some(),
         }
     }
 
@@ -201,7 +199,6 @@ impl TickResult {
             context: RunContext::default(),
             took: Duration::ZERO,
             end,
-            more: false,
             was_stopped: false,
             done: 0,
             failed: 0,
@@ -220,7 +217,11 @@ impl TickResult {
         let mut ticked = Self::ended(UnixMillis(0), &TickEnd::LeaseLost);
         text.clone_into(&mut ticked.end.text);
         ticked.end.failure = failure;
-        ticked.end.lost = lost;
+        ticked.end.outcome = match failure {
+            _ if lost => RunOutcome::LeaseLost,
+            Some(_) => RunOutcome::Trap,
+            None => RunOutcome::Done,
+        };
         ticked
     }
 
@@ -404,7 +405,6 @@ pub async fn tick_on<B: Backend + std::fmt::Debug>(
         now: Some(now),
         context: RunContext::default(),
         took: clock.boot().since(began),
-        more: end.outcome == RunOutcome::More,
         end,
         was_stopped: stop.is_cancelled(),
         done: items.done,

@@ -231,13 +231,7 @@ impl Directory {
 
     /// Waits until the modules of up to this size are loaded or refused.
     pub(crate) async fn await_loads(&mut self, max_bytes: u64) {
-        let is_awaited = |file: &File| {
-            file.loading.is_some()
-                && file
-                    .attempted
-                    .is_some_and(|stamp| stamp.module.length <= max_bytes)
-        };
-        while self.files.values().any(is_awaited) {
+        while self.files.values().any(|file| is_loading(file, max_bytes)) {
             self.progress().await;
         }
     }
@@ -299,6 +293,14 @@ impl Directory {
         self.owners = owners;
         (running, problems)
     }
+}
+
+/// Whether the file's module is being loaded, and has at most `max_bytes`.
+fn is_loading(file: &File, max_bytes: u64) -> bool {
+    let is_small = file
+        .attempted
+        .is_some_and(|stamp| stamp.module.length <= max_bytes);
+    file.loading.is_some() && is_small
 }
 
 impl File {
@@ -471,15 +473,13 @@ fn fingerprint_all(path: &Path) -> io::Result<BTreeMap<PathBuf, PluginFingerprin
 }
 
 fn stamp(module: &Path) -> io::Result<PluginFingerprint> {
-    let optional = |path: &Path| match fingerprint(path) {
-        Ok(fingerprint) => Ok(Some(fingerprint)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    };
     Ok(PluginFingerprint {
         module: fingerprint(module)?,
         settings: SettingsFile::find(module).and_then(|file| fingerprint(&file.path).ok()),
-        signature: optional(&signature_of(module))?,
+        signature: match fingerprint(&signature_of(module)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            found => Some(found?),
+        },
     })
 }
 

@@ -308,12 +308,6 @@ fn parse(texts: &[String]) -> Result<Vec<Grant>, String> {
 
 /// The error for missing grants, including a settings line to copy.
 fn missing_grants_error(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant]) -> String {
-    let quoted = |grants: &mut dyn Iterator<Item = &Grant>| {
-        grants
-            .map(|grant| format!("\"{}\"", grant_argument(grant)))
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
     let mut all: Vec<&Grant> = granted.iter().collect();
     all.extend(wanted.iter().filter(|grant| !granted.contains(grant)));
     let destructive = if lacking.iter().any(|grant| grant.destructive()) {
@@ -324,7 +318,14 @@ fn missing_grants_error(wanted: &[Grant], granted: &[Grant], lacking: &[&Grant])
     format!(
         "the job is missing grants ({}){destructive}; to grant them, put this in its \
          settings file: grants = [{}]",
-        quoted(&mut lacking.iter().copied()),
-        quoted(&mut all.into_iter()),
+        quoted(lacking),
+        quoted(&all),
     )
+}
+
+fn quoted(grants: &[&Grant]) -> String {
+    let quoted = grants
+        .iter()
+        .map(|grant| format!("\"{}\"", grant_argument(grant)));
+    Vec::from_iter(quoted).join(", ")
 }

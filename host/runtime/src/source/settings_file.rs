@@ -37,13 +37,13 @@ impl SettingsFile {
         let name = exact.file_name()?;
         let mut names = vec![name.to_owned()];
         if let Some(text) = name.to_str() {
-            let spellings = [text.replace('_', "-"), text.replace('-', "_")].into_iter();
-            // If a module has the other spelling, that file is its own.
-            let free = |other: &String| {
-                let owner = module.with_file_name(other).with_extension("wasm");
-                other != text && !owner.exists()
-            };
-            names.extend(spellings.filter(free).map(Into::into));
+            for other in [text.replace('_', "-"), text.replace('-', "_")] {
+                // If a module has the other spelling, that file is its own.
+                let owner = module.with_file_name(&other).with_extension("wasm");
+                if other != text && !owner.exists() {
+                    names.push(other.into());
+                }
+            }
         }
         let directories = module.parent().into_iter().chain(cargo_project(module));
         let mut found = directories
@@ -103,6 +103,6 @@ impl SettingsFile {
 /// The project of a module at `PROJECT/target/wasm32-*/PROFILE/NAME.wasm`.
 fn cargo_project(module: &Path) -> Option<&Path> {
     let triple = module.ancestors().nth(2)?.file_name()?.to_str()?;
-    let project = module.ancestors().nth(4)?;
-    (triple.starts_with("wasm32-") && project.join("Cargo.toml").is_file()).then_some(project)
+    let project = module.ancestors().nth(4);
+    project.filter(|project| triple.starts_with("wasm32-") && project.join("Cargo.toml").is_file())
 }

@@ -125,35 +125,12 @@ impl Sources {
         let mut builtins = Vec::with_capacity(options.builtins.len());
         let results = load_builtins(&engine, &clock, &options.builtins).await;
         for (builtin, loaded) in options.builtins.iter().zip(results) {
-            let broken = |reason: String| RuntimeError::Builtin {
+            let loaded = loaded.map_err(|failure| failure.text);
+            let checked = loaded.and_then(|loaded| check_builtin(builtin, loaded));
+            builtins.push(checked.map_err(|reason| RuntimeError::Builtin {
                 name: builtin.name.clone(),
                 reason,
-            };
-            let loaded = loaded.map_err(|failure| broken(failure.text))?;
-            let destructive: Vec<String> = loaded
-                .manifest()
-                .grants
-                .iter()
-                .filter(|grant| loaded.settings.enabled && grant.destructive())
-                .map(ToString::to_string)
-                // A default is no cause for a warning.
-                .filter(|grant| grant != "storage.reclaim-parts" && grant != "backup.prune")
-                .collect();
-            if !destructive.is_empty() {
-                tracing::warn!(
-                    plugin = loaded.name(),
-                    grants = destructive.join(", "),
-                    "enabled with destructive grants"
-                );
-            }
-            if loaded.name() != builtin.name {
-                return Err(broken(format!("its manifest names it `{}`", loaded.name())));
-            }
-            let run_limits = builtin.settings.run_limits;
-            run_limits
-                .check(&builtin.settings.schedule)
-                .map_err(|error| broken(error.to_string()))?;
-            builtins.push(loaded);
+            })?);
         }
         let DeploySource {
             state,
@@ -201,17 +178,13 @@ impl Sources {
         if clock.timeout(bound, deployed.settled()).await.is_err() {
             tracing::warn!("some deployed jobs are not loaded yet; starting without them");
         }
-        let grants = |loaded: &Arc<LoadedJob>| {
-            let grants = loaded.manifest().grants.iter();
-            let prefixes = loaded.settings.kv_prefixes.iter();
-            let prefixes = prefixes.map(|prefix| format!("kv-prefix={prefix}"));
-            let rights = grants.map(ToString::to_string).chain(prefixes);
-            (loaded.name().to_owned(), rights.collect())
-        };
+        let grants = builtins
+            .iter()
+            .map(|loaded| (loaded.name().to_owned(), rights(loaded).collect()));
         let mut sources = Self {
             engine,
             clock,
-            builtin_grants: Arc::new(builtins.iter().map(grants).collect()),
+            builtin_grants: Arc::new(grants.collect()),
             builtins,
             deployed,
             directory,
@@ -353,6 +326,41 @@ impl Sources {
             changed
         });
     }
+}
+
+/// Checks a built-in plugin against its settings, and warns of its destructive grants.
+fn check_builtin(builtin: &Builtin, loaded: Arc<LoadedJob>) -> Result<Arc<LoadedJob>, String> {
+    let destructive: Vec<String> = loaded
+        .manifest()
+        .grants
+        .iter()
+        .filter(|grant| loaded.settings.enabled && grant.destructive())
+        .map(ToString::to_string)
+        // A default is no cause for a warning.
+        .filter(|grant| grant != "storage.reclaim-parts" && grant != "backup.prune")
+        .collect();
+    if !destructive.is_empty() {
+        tracing::warn!(
+            plugin = loaded.name(),
+            grants = destructive.join(", "),
+            "enabled with destructive grants"
+        );
+    }
+    if loaded.name() != builtin.name {
+        return Err(format!("its manifest names it `{}`", loaded.name()));
+    }
+    let run_limits = builtin.settings.run_limits;
+    run_limits
+        .check(&builtin.settings.schedule)
+        .map_err(|error| error.to_string())?;
+    Ok(loaded)
+}
+
+/// A job's grants and prefixes, as commands spell them.
+fn rights(loaded: &LoadedJob) -> impl Iterator<Item = String> {
+    let grants = loaded.manifest().grants.iter().map(ToString::to_string);
+    let prefixes = loaded.settings.kv_prefixes.iter();
+    grants.chain(prefixes.map(|prefix| format!("kv-prefix={prefix}")))
 }
 
 impl JobSet {

@@ -338,7 +338,7 @@ async fn scrub_in_a_plan_reports_only_objects_that_are_still_live() {
         };
         crate::scheduler::tick(&tasks, &scrub, &identity, control, |_| Ok(())).await
     };
-    assert!(tick().await.more);
+    assert!(tick().await.end.wants_more());
     assert_eq!(
         tick().await.end.text,
         "live objects are damaged: 0 (4 bytes) is missing"

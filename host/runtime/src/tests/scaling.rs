@@ -77,7 +77,7 @@ async fn retention_fuel(engine: &Engine, streams: usize) -> u64 {
     .await;
     log.close().await;
     assert!(
-        ticked.end.failure.is_none() && !ticked.end.lost,
+        ticked.end.failure.is_none() && !ticked.end.is_lost(),
         "{:?}",
         ticked.end
     );

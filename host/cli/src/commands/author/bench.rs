@@ -89,15 +89,12 @@ fn print(measured: &Measured, settings_file: Option<&str>) {
         ("share", Align::Right),
     ]);
     for share in &measured.shares {
-        let number = |value: f64| match share.unit.as_str() {
-            "bytes" => format::bytes(value as u64),
-            "ms" => format!("{value:.2} ms"),
-            unit => format!("{} {unit}", format::grouped(value as u64)),
-        };
         table.row([
             share.what.clone(),
-            number(share.used),
-            share.limit.map_or("none".to_owned(), number),
+            quantity(share.used, &share.unit),
+            share
+                .limit
+                .map_or("none".to_owned(), |limit| quantity(limit, &share.unit)),
             share
                 .percent()
                 .map_or(String::new(), |percent| format!("{percent:.2} %")),
@@ -108,4 +105,12 @@ fn print(measured: &Measured, settings_file: Option<&str>) {
     output::line(
         "fuel counts instructions and is the same on every machine, so it is useful in CI",
     );
+}
+
+fn quantity(value: f64, unit: &str) -> String {
+    match unit {
+        "bytes" => format::bytes(value as u64),
+        "ms" => format!("{value:.2} ms"),
+        unit => format!("{} {unit}", format::grouped(value as u64)),
+    }
 }

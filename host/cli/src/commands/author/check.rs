@@ -140,17 +140,11 @@ pub(crate) async fn check(config: &Config, file: &Path) -> anyhow::Result<Exit> 
 }
 
 fn grants(wanted: &[Grant]) -> CheckResult {
-    let list = |grants: &mut dyn Iterator<Item = &Grant>| {
-        grants
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
     let mut text = match wanted {
         [] => "none required".to_owned(),
-        wanted => format!("requires {}", list(&mut wanted.iter())),
+        wanted => format!("requires {}", list(wanted.iter())),
     };
-    let destructive = list(&mut wanted.iter().filter(|grant| grant.destructive()));
+    let destructive = list(wanted.iter().filter(|grant| grant.destructive()));
     if !destructive.is_empty() {
         text.push_str(&format!(
             "; destructive, must be granted by name: {destructive}"
@@ -161,4 +155,8 @@ fn grants(wanted: &[Grant]) -> CheckResult {
         ok: true,
         text,
     }
+}
+
+fn list<'a>(grants: impl Iterator<Item = &'a Grant>) -> String {
+    Vec::from_iter(grants.map(ToString::to_string)).join(", ")
 }

@@ -9,7 +9,7 @@ use aedile_control::{JobSpec, RunLimits, RuntimeOptions};
 use aedile_engine::{Engine, Inspection};
 use aedile_log::{MetaUrl, Reader, View};
 use aedile_ops::with_reader;
-use aedile_storage::{Store, StoreOptions};
+use aedile_storage::{StorageUri, Store, StoreOptions};
 use aedile_testkit::{Subject, TestEnvironment};
 use anyhow::Context as _;
 use tempfile::TempDir;
@@ -239,18 +239,21 @@ async fn read_database(
 
 /// Parses an RFC 3339 timestamp, Unix milliseconds, or `+DURATION` relative to `from`.
 fn parse_time(text: &str, from: i64) -> Result<i64, String> {
-    let wrong = || {
+    let time = match text.strip_prefix('+') {
+        Some(offset) => time_after(from, offset),
+        None => parse_timestamp(text),
+    };
+    time.ok_or_else(|| {
         format!(
             "`{text}` is not a time: write 2026-12-31T23:59:59Z, Unix milliseconds, or an \
              offset such as +90m"
         )
-    };
-    if let Some(later) = text.strip_prefix('+') {
-        let later = aedile_engine::value::duration(later).map_err(|_| wrong())?;
-        let later = i64::try_from(later.as_millis()).map_err(|_| wrong())?;
-        return from.checked_add(later).ok_or_else(wrong);
-    }
-    parse_timestamp(text).ok_or_else(wrong)
+    })
+}
+
+fn time_after(from: i64, offset: &str) -> Option<i64> {
+    let offset = aedile_engine::value::duration(offset).ok()?;
+    from.checked_add(i64::try_from(offset.as_millis()).ok()?)
 }
 
 /// Opens the store from a URI or a directory path. It is optional for a plugin without
@@ -260,12 +263,7 @@ fn store(
     clock: &SharedClock,
     inspection: &Inspection,
 ) -> anyhow::Result<(Store, Option<TempDir>)> {
-    let open = |uri: &aedile_storage::StorageUri| Store::open(uri, config.store(), clock.clone());
-    let directory = |path: &Path| {
-        let path = std::path::absolute(path)?;
-        Ok::<_, anyhow::Error>(open(&format!("file://{}", path.display()).parse()?)?)
-    };
-    match config.text(settings::STORAGE) {
+    let (uri, empty) = match config.text(settings::STORAGE) {
         Some(text) if !text.contains("://") => {
             let path = Path::new(text);
             if !path.is_dir() {
@@ -273,15 +271,23 @@ fn store(
                     .invalid(settings::STORAGE, format!("`{text}` is not a directory"))
                     .into());
             }
-            Ok((directory(path)?, None))
+            (directory_uri(path)?, None)
         }
-        Some(_) => Ok((open(&config.storage()?)?, None)),
-        None if asks_for_storage(inspection) => Err(config.missing(settings::STORAGE).into()),
+        Some(_) => (config.storage()?, None),
+        None if asks_for_storage(inspection) => {
+            return Err(config.missing(settings::STORAGE).into());
+        }
         None => {
             let empty = tempfile::tempdir()?;
-            Ok((directory(empty.path())?, Some(empty)))
+            (directory_uri(empty.path())?, Some(empty))
         }
-    }
+    };
+    Ok((Store::open(&uri, config.store(), clock.clone())?, empty))
+}
+
+fn directory_uri(path: &Path) -> anyhow::Result<StorageUri> {
+    let path = std::path::absolute(path)?;
+    Ok(format!("file://{}", path.display()).parse()?)
 }
 
 fn asks_for_storage(inspection: &Inspection) -> bool {

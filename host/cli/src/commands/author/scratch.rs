@@ -22,10 +22,6 @@ pub(super) async fn open(
     if scratch.databases.is_empty() {
         return Ok(None);
     }
-    let invalid = |reason| ConfigError::Argument {
-        what: "--database".to_owned(),
-        reason,
-    };
     let mut urls = BTreeMap::new();
     for argument in &scratch.databases {
         let (name, url) = parse(argument).map_err(invalid)?;
@@ -37,6 +33,11 @@ pub(super) async fn open(
     let directory = tempfile::tempdir()?;
     let opened = ScratchDatabases::open(urls, metadata(config), directory.path(), clock).await;
     Ok(Some((opened.map_err(invalid)?, directory)))
+}
+
+fn invalid(reason: String) -> ConfigError {
+    let what = "--database".to_owned();
+    ConfigError::Argument { what, reason }
 }
 
 /// Refuses a server's database that the deployed jobs use. A SQLite file is only ever copied.

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::{environment, expect, scratch};
 use crate::args::Scratch;
-use crate::commands::{self, LISTED};
+use crate::commands;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -174,7 +174,7 @@ pub(super) fn print(config: &Config, tested: &Tested) -> anyhow::Result<()> {
         settings_file,
     } = tested;
     let trial = &report.trial;
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = commands::list_limit(config)?;
     let style = Style::stdout();
     output::line(&style.bold(&format!("{} {}", trial.plugin, trial.version)));
     output::line(&format!(

@@ -7,7 +7,7 @@ use aedile_ops::{check_name, format};
 use serde_json::json;
 
 use super::{cluster, flags, refused};
-use crate::commands::LISTED;
+use crate::commands::list_limit;
 use crate::commands::uninstall::amounts;
 use crate::config::Config;
 use crate::exit::Exit;
@@ -26,7 +26,7 @@ pub(crate) async fn prune(config: &Config, name: &str) -> anyhow::Result<Exit> {
         .map(|keep| NonZeroU64::new(keep).ok_or_else(zero))
         .transpose()?;
     let mut cluster = cluster(config, None)?;
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = list_limit(config)?;
     let (mut preview, mut modules) = (None, None);
     let (pruned, purged) = if config.switch(settings::PURGE)? {
         if keep.is_some() {

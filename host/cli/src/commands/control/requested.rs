@@ -13,7 +13,7 @@ use aedile_ops::{Cluster, check_name, format};
 use serde_json::{Value, json};
 
 use super::{activity, cluster, flags};
-use crate::commands::{self, LISTED};
+use crate::commands;
 use crate::config::{Config, Source};
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
@@ -269,11 +269,7 @@ pub(crate) async fn cancel(config: &Config, id: &str) -> anyhow::Result<Exit> {
 /// `aedile runs requested`.
 pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let limit = if config.switch(settings::EVERY)? {
-        usize::MAX
-    } else {
-        LISTED
-    };
+    let limit = commands::list_limit(config)?.unwrap_or(usize::MAX);
     let plugin = config.text(settings::OF_PLUGIN);
     let mut requests = runs::list(
         &commands::database(config)?,

@@ -151,17 +151,10 @@ impl WorkDir {
             };
             return Ok(Self { root, temporary });
         };
-        let wrong = |reason: String| ConfigError::Argument {
+        let root = empty_directory(named).map_err(|reason| ConfigError::Argument {
             what: format!("--{} {named}", settings::DIR.name),
             reason,
-        };
-        std::fs::create_dir_all(named)
-            .map_err(|error| wrong(format!("cannot be created: {error}")))?;
-        let root = std::fs::canonicalize(named).map_err(|error| wrong(error.to_string()))?;
-        let mut entries = std::fs::read_dir(&root).map_err(|error| wrong(error.to_string()))?;
-        if entries.next().is_some() {
-            return Err(wrong("is not empty; name a new or empty directory".to_owned()).into());
-        }
+        })?;
         Ok(Self {
             root,
             temporary: None,
@@ -184,4 +177,15 @@ impl WorkDir {
         }
         Ok(())
     }
+}
+
+/// Creates the directory if it is missing, and returns its canonical path.
+fn empty_directory(named: &str) -> Result<PathBuf, String> {
+    std::fs::create_dir_all(named).map_err(|error| format!("cannot be created: {error}"))?;
+    let root = std::fs::canonicalize(named).map_err(|error| error.to_string())?;
+    let mut entries = std::fs::read_dir(&root).map_err(|error| error.to_string())?;
+    if entries.next().is_some() {
+        return Err("is not empty; name a new or empty directory".to_owned());
+    }
+    Ok(root)
 }

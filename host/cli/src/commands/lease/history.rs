@@ -5,7 +5,7 @@ use std::time::Duration;
 use aedile_control::TermStatus;
 
 use super::{find, with_terms};
-use crate::commands::LISTED;
+use crate::commands::list_limit;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::table::{Align, Table};
@@ -30,7 +30,7 @@ pub(crate) async fn history(config: &Config, name: Option<&str>) -> anyhow::Resu
         output::line("no terms are recorded yet; PicoMQ nodes do not record theirs");
         return Ok(Exit::Ok);
     }
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = list_limit(config)?;
     let (shown, more) = output::cut(&terms, limit);
     print(shown, now);
     if let Some(more) = more {

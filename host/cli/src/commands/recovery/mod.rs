@@ -8,10 +8,10 @@ pub(crate) mod undelete;
 use aedile_ops::Cluster;
 use aedile_ops::recovery::{Offsets, Progress};
 
+use crate::commands;
 use crate::config::Config;
 use crate::output::style::Style;
 use crate::output::{self, progress};
-use crate::{commands, settings};
 
 /// The configured database and store.
 pub(super) fn cluster(config: &Config) -> anyhow::Result<Cluster> {
@@ -24,11 +24,6 @@ pub(super) fn cluster(config: &Config) -> anyhow::Result<Cluster> {
 async fn reporting<T>(work: impl AsyncFnOnce(&Progress) -> T) -> T {
     let state = Progress::default();
     progress::reporting(&commands::clock(), Box::pin(work(&state)), || state.get()).await
-}
-
-/// How many entries of a list to show.
-fn limit(config: &Config) -> anyhow::Result<Option<usize>> {
-    Ok((!config.switch(settings::EVERY)?).then_some(commands::LISTED))
 }
 
 fn ranges(offsets: &[Offsets]) -> String {

@@ -2,7 +2,8 @@
 
 use aedile_ops::recovery::{DeletedStream, Undelete, UndeleteOutcome, UndeleteReport};
 
-use super::{cluster, limit, print_warnings, ranges, reporting};
+use super::{cluster, print_warnings, ranges, reporting};
+use crate::commands::list_limit;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -19,7 +20,7 @@ pub(crate) async fn list(config: &Config) -> anyhow::Result<Exit> {
     }
     let json = config.switch(settings::JSON)?;
     let cluster = cluster(config)?;
-    let limit = limit(config)?.unwrap_or(usize::MAX);
+    let limit = list_limit(config)?.unwrap_or(usize::MAX);
     let deleted =
         reporting(async |progress| cluster.deleted_streams(limit, progress).await).await?;
     if json {

@@ -66,7 +66,7 @@ impl Field {
     }
 
     /// `text` with this field's names as numbers.
-    pub(super) fn with_numbers(self, text: &str) -> String {
+    fn with_numbers(self, text: &str) -> String {
         let text = match self {
             Self::Weekday => text.replace("-SUN", "-7"),
             _ => text.to_owned(),
@@ -74,6 +74,17 @@ impl Field {
         self.names().fold(text, |text, (name, number)| {
             text.replace(name, &number.to_string())
         })
+    }
+
+    /// `text` as it is read in this field: `?` is `*`, and another field's name is its number.
+    pub(super) fn as_read(self, text: &str) -> String {
+        let mut text = text.replace('?', "*");
+        for home in [Self::Weekday, Self::Month] {
+            if home != self {
+                text = home.with_numbers(&text);
+            }
+        }
+        text
     }
 
     fn plain_item(self, item: &str) -> String {
@@ -157,8 +168,7 @@ impl Fields {
     pub(super) fn plain(&self) -> String {
         let mut plain = self.clone();
         for field in Field::ALL {
-            let text = Field::Month.with_numbers(&Field::Weekday.with_numbers(&self[field]));
-            let text = text.replace('?', "*");
+            let text = field.with_numbers(&field.as_read(&self[field]));
             let items = text.split(',').map(|item| field.plain_item(item));
             plain[field] = Vec::from_iter(items).join(",");
         }

@@ -100,10 +100,7 @@ fn correct(fields: &mut Fields) -> (Vec<String>, Option<StepInterval>) {
 /// The fields as the parser reads them, in a spelling that no rule doubts.
 fn spell_out(mut fields: Fields) -> Fields {
     for field in Field::ALL {
-        fields[field] = fields[field].replace('?', "*");
-        for home in [Weekday, Month].into_iter().filter(|home| *home != field) {
-            fields[field] = home.with_numbers(&fields[field]);
-        }
+        fields[field] = field.as_read(&fields[field]);
         while cut_long_step(&mut fields, field).is_some() {}
     }
     let is_doubtful = |fields: &Fields| either_day(&mut fields.clone()).is_some();

@@ -64,7 +64,7 @@ impl Tracked {
         let in_use = state.is_live(object) || state.is_reserved(object);
         let is_stream = matches!(target, Target::Stream(_));
         self.seen |= in_use || is_stream || state.mark(object).is_some();
-        (!in_use).then_some(object)
+        if in_use { None } else { Some(object) }
     }
 
     /// Looks the object up. A hold on one that was never seen may be meant for its versions.

@@ -75,10 +75,11 @@ impl Target {
             Ok(target) => return Ok(vec![target]),
             Err(error) => error,
         };
-        let name = text
-            .strip_prefix("stream:")
-            .or(text.starts_with('/').then_some(text));
-        let name = name.filter(|name| !name.is_empty()).ok_or(error)?;
+        let name = match text.strip_prefix("stream:") {
+            Some(name) if !name.is_empty() => name,
+            None if text.starts_with('/') => text,
+            _ => return Err(error),
+        };
         let registry = Registry::of(state);
         let streams = registry.streams(name);
         if streams.is_empty() {

@@ -111,10 +111,6 @@ impl<'a> Search<'a> {
     fn parent(&mut self, Revision { number, record }: &Revision) -> Option<Revision> {
         let copied = record.of.filter(|of| of < number);
         let mut earlier = (1..*number).rev();
-        let is_same_canary = |other: &Revision| {
-            let has_module = other.record.module.digest() == record.module.digest();
-            has_module && record.canary > 0 && other.record.canary > 0
-        };
         match (record.action, copied) {
             (Action::Rollback | Action::Promote, Some(of)) => return self.read(of),
             (Action::Promote, None) => return self.read(earlier.next()?),
@@ -124,13 +120,17 @@ impl<'a> Search<'a> {
                     .clone()
                     .take(2)
                     .filter_map(|number| self.read(number));
-                if let Some(canary) = last_two.find(is_same_canary) {
+                if let Some(canary) = last_two.find(|other| is_same_canary(&other.record, record)) {
                     return Some(canary);
                 }
             }
             _ => {}
         }
         let mut earlier = earlier.map_while(|number| self.read(number));
-        earlier.find(|other| other.record.canary == 0 || is_same_canary(other))
+        earlier.find(|other| other.record.canary == 0 || is_same_canary(&other.record, record))
     }
+}
+
+fn is_same_canary(one: &Record, other: &Record) -> bool {
+    one.module.digest() == other.module.digest() && one.canary > 0 && other.canary > 0
 }

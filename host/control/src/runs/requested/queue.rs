@@ -259,7 +259,10 @@ pub fn plugins(state: &State) -> BTreeSet<&str> {
 
 /// The plugin of a request, given any of that request's keys.
 pub fn job_of_key(key: &str) -> Option<&str> {
-    subject(key).and_then(|(plugin, topic)| (topic == Topic::Requests).then_some(plugin))
+    match subject(key)? {
+        (plugin, Topic::Requests) => Some(plugin),
+        _ => None,
+    }
 }
 
 /// A plugin's queue, oldest first.
@@ -274,18 +277,28 @@ pub fn active<'a>(state: &'a State, plugin: &'a str) -> impl Iterator<Item = Pen
 
 /// The keys of a plugin's requests, oldest first.
 pub fn keys<'a>(state: &'a State, plugin: &str) -> impl Iterator<Item = String> + use<'a> {
-    let below = |prefix: String| {
-        let after = move |key: Option<&str>| Some(state.kv_scan(&prefix, key).next()?.0.to_owned());
-        std::iter::successors(after(None), move |key| after(Some(key))).peekable()
-    };
-    let (mut requests, mut retries) = (below(prefix(plugin)), below(retry_prefix(plugin)));
-    // The last part of a key begins with its time.
-    let is_before = |one: &str, other: &str| one.rsplit('/').next() < other.rsplit('/').next();
+    let mut requests = keys_below(state, prefix(plugin)).peekable();
+    let mut retries = keys_below(state, retry_prefix(plugin)).peekable();
     std::iter::from_fn(move || {
         let request = requests.peek();
         let retry = retries.next_if(|retry| request.is_none_or(|next| is_before(retry, next)));
         retry.or_else(|| requests.next())
     })
+}
+
+fn keys_below(state: &State, prefix: String) -> impl Iterator<Item = String> {
+    let first = key_after(state, &prefix, None);
+    std::iter::successors(first, move |key| key_after(state, &prefix, Some(key)))
+}
+
+fn key_after(state: &State, prefix: &str, after: Option<&str>) -> Option<String> {
+    let (key, _) = state.kv_scan(prefix, after).next()?;
+    Some(key.to_owned())
+}
+
+/// Compares two requests' keys by their last parts, which begin with the time.
+fn is_before(one: &str, other: &str) -> bool {
+    one.rsplit('/').next() < other.rsplit('/').next()
 }
 
 /// The key of the request with this id, while that is in its queue.
@@ -395,8 +408,10 @@ impl Pending {
 
     /// Its id and the run that it retries, unless an earlier release may have used up that permission.
     pub fn retried(&self) -> Option<(String, RetriedRun)> {
-        let run = self.stored.retry.clone()?;
-        self.progress.knows_marks.then(|| (self.id.clone(), run))
+        if !self.progress.knows_marks {
+            return None;
+        }
+        Some((self.id.clone(), self.stored.retry.clone()?))
     }
 
     /// Whether its run may have taken effect without a mark. The job may have `changed` since it began.
@@ -493,8 +508,10 @@ impl Pending {
     pub fn record(&self, state: RunState, reason: Option<String>) -> RequestedRun {
         let may_have_committed = self.progress.may_have_committed && state != RunState::Succeeded;
         let has_ticked = state.is_final() && self.progress.attempts > 0;
-        let own = || has_ticked.then(|| RunIdentity::of_request(&self.key));
-        let run = self.progress.run.clone().or_else(own);
+        let run = match &self.progress.run {
+            None if has_ticked => Some(RunIdentity::of_request(&self.key)),
+            run => run.clone(),
+        };
         let unsettled = run
             .as_ref()
             .filter(|_| may_have_committed && state.is_final());

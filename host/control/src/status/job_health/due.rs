@@ -37,11 +37,10 @@ impl Facts {
         }
         let known = self.revision.unwrap_or(0);
         // An earlier release, or a database before its restore, has left only the log's records.
-        let last_run = self
-            .revision
-            .is_none()
-            .then(|| last_recorded_run(state, name))
-            .flatten();
+        let last_run = match self.revision {
+            None => last_recorded_run(state, name),
+            Some(_) => None,
+        };
         if self.are_obsolete(state, name) {
             *self = Self::default();
         }
@@ -93,13 +92,15 @@ pub(super) fn next_cron_time(cron: &str, after: i64) -> Option<i64> {
 
 /// When the job last ran according to the log. The start of a cron schedule does not count.
 pub fn last_run_time(state: &State, name: &str) -> Option<i64> {
-    let is_run = |time: &i64| {
-        let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
-        let mut times = records.map(|revision| revision.record.at_ms);
-        times.find(|set| set <= time) != Some(*time)
-    };
-    let by_cron = recorded(state, CRON_RUNS, name).filter(is_run);
+    let by_cron =
+        recorded(state, CRON_RUNS, name).filter(|time| !is_revision_time(state, name, *time));
     recorded(state, INTERVAL_RUNS, name).max(by_cron)
+}
+
+fn is_revision_time(state: &State, name: &str, time: i64) -> bool {
+    let records = numbers(state, name).filter_map(|number| revision(state, name, number)?.ok());
+    let mut times = records.map(|revision| revision.record.at_ms);
+    times.find(|set| *set <= time) == Some(time)
 }
 
 /// The same for a job that is being replaced, whose unfinished or unrecorded run counts too.
@@ -121,7 +122,7 @@ pub fn unrecorded_run_time(state: &State, name: &str) -> Option<i64> {
     live.spec.schedule.jitter_ms = None;
     let last_run = last_recorded_run(state, name);
     let due = first_run(&live, last_run, last_run_time(state, name))?;
-    (due <= loss).then_some(loss)
+    if due <= loss { Some(loss) } else { None }
 }
 
 /// The time of the unfinished run of the job's schedule, or of a pass.
@@ -138,7 +139,10 @@ pub(crate) fn open_run_time(state: &State, name: &str) -> Option<i64> {
 /// The command that gives a job the last run of one that it replaces, unless its own is later.
 pub fn inherit_last_run(state: &State, heir: &str, former: &str) -> Option<Command> {
     let time = last_begun_time(state, former)?;
-    (last_run_time(state, heir) < Some(time)).then(|| Command::PutKv {
+    if last_run_time(state, heir) >= Some(time) {
+        return None;
+    }
+    Some(Command::PutKv {
         key: format!("{INTERVAL_RUNS}{heir}"),
         value: format!("{time} {former}").into(),
     })
@@ -154,7 +158,10 @@ pub(crate) fn last_runner<'a>(state: &'a State, name: &str) -> Option<&'a str> {
 /// a leader before Aedile 0.2.0 starts a run if that differs.
 pub(crate) fn advance_last_run(state: &State, name: &str, time: i64) -> Option<Command> {
     let version = last_runner(state, name).unwrap_or("-");
-    (recorded(state, INTERVAL_RUNS, name) < Some(time)).then(|| Command::PutKv {
+    if recorded(state, INTERVAL_RUNS, name) >= Some(time) {
+        return None;
+    }
+    Some(Command::PutKv {
         key: format!("{INTERVAL_RUNS}{name}"),
         value: format!("{time} {version}").into(),
     })

@@ -231,20 +231,25 @@ impl Facts {
     /// Since when a run has been waiting to start, if that is longer than the grace period.
     pub(super) fn late_since(&self, now: i64) -> Option<i64> {
         let waiting_since = self.waiting.as_ref().map(|waiting| waiting.since);
-        let since = waiting_since.or(self.next_run())?;
-        (elapsed(since, now) > GRACE).then_some(since)
+        let since = waiting_since.or(self.next_run());
+        since.filter(|since| elapsed(*since, now) > GRACE)
     }
 
     /// Since when every tick has paused, if that is too long.
     pub(super) fn long_pause_since(&self) -> Option<i64> {
         let since = self.paused.as_ref()?.since;
-        (elapsed(since, self.active_at?) >= LONGEST_PAUSE).then_some(since)
+        if elapsed(since, self.active_at?) < LONGEST_PAUSE {
+            return None;
+        }
+        Some(since)
     }
 
     /// Why the latest attempt has failed, if it belongs to this run.
     pub fn error_of(&self, run: &str) -> Option<&str> {
-        let failure = self.failure.as_ref()?;
-        (self.run.as_deref() == Some(run)).then_some(&failure.reason)
+        if self.run.as_deref() != Some(run) {
+            return None;
+        }
+        Some(&self.failure.as_ref()?.reason)
     }
 
     /// Applies an event that happened at `now`.
@@ -333,12 +338,12 @@ impl Facts {
         let revision = attempt.revision;
         if let Some(reason) = failure {
             let is_setback = is_setback || self.setback(revision).is_some();
-            self.fail(
-                reason,
-                after_tick,
-                is_setback.then_some(Setback::of(revision)),
-                now,
-            );
+            let setback = if is_setback {
+                Some(Setback::of(revision))
+            } else {
+                None
+            };
+            self.fail(reason, after_tick, setback, now);
         } else if after_tick != AfterTick::SameRun || !self.outlasts_progress(revision, now) {
             self.succeed(now);
         }
@@ -353,8 +358,8 @@ impl Facts {
 
     /// The setback of this revision, if its failure is one.
     fn setback(&mut self, revision: Option<u64>) -> Option<&mut Setback> {
-        let setback = self.failure.as_mut()?.setback.as_mut()?;
-        (setback.revision == revision).then_some(setback)
+        let setback = self.failure.as_mut()?.setback.as_mut();
+        setback.filter(|setback| setback.revision == revision)
     }
 
     /// Notes a successful tick that continues its run, and returns whether the job stays failing.

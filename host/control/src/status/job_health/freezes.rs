@@ -17,25 +17,31 @@ pub struct Freeze {
 /// The freezes among `terms`, which are newest first. The caller leads at `now`.
 pub fn ended_freezes(terms: &[TermStatus], now: i64) -> Vec<Freeze> {
     let next_starts = std::iter::once(now).chain(terms.iter().map(|term| term.began));
-    let freezes = (terms.iter().zip(next_starts)).filter(|(term, _)| term.node.is_empty());
-    // The end is unknown if its record is late, and wrong if another freeze has replaced it.
-    let freeze = |(term, next): (&TermStatus, i64)| Freeze {
-        began: term.began,
-        ended: term.ended.map_or(next, |ended| ended.min(next)),
-    };
-    freezes.map(freeze).collect()
+    let mut freezes = Vec::new();
+    for (term, next) in terms.iter().zip(next_starts) {
+        if term.node.is_empty() {
+            freezes.push(Freeze {
+                began: term.began,
+                // The end is unknown if its record is late, and wrong if another freeze has replaced it.
+                ended: term.ended.map_or(next, |ended| ended.min(next)),
+            });
+        }
+    }
+    freezes
 }
 
 /// The reason for being late from `since` to `until`. After a freeze, a run has the usual time to start.
 pub fn explain_lateness(reason: &str, since: i64, until: i64, freezes: &[Freeze]) -> String {
-    let ends_with = |freeze: &Freeze| {
-        since <= freeze.ended && freeze.began <= until && elapsed(freeze.ended, until) <= GRACE
-    };
-    if freezes.iter().any(ends_with) {
+    if freezes.iter().any(|freeze| ends_with(since, until, freeze)) {
         format!("{AFTER_FREEZE}{reason}")
     } else {
         reason.to_owned()
     }
+}
+
+/// Whether a lateness from `since` to `until` has ended with this freeze.
+fn ends_with(since: i64, until: i64, freeze: &Freeze) -> bool {
+    since <= freeze.ended && freeze.began <= until && elapsed(freeze.ended, until) <= GRACE
 }
 
 #[cfg(test)]

@@ -36,14 +36,13 @@ impl Facts {
     ) {
         let before = self.clone();
         let counts_requests = counts_requests(state, name);
-        let counts = |run: &&RunRecord| {
+        for run in runs.iter().rev() {
             let is_request = RunTrigger::of(run) == Some(RunTrigger::Request);
-            Some(run.started.0) > before.active_at
+            if Some(run.started.0) > before.active_at
                 && (counts_requests || !is_request)
                 && !is_removed_since(state, name, RunDetail::of(run).revision.unwrap_or(0))
-        };
-        for run in runs.iter().rev().filter(counts) {
-            if let Some(tick) = tick(run) {
+                && let Some(tick) = tick(run)
+            {
                 self.apply(Event::Ticked(tick), run.ended.0);
             }
         }

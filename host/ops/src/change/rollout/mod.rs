@@ -302,8 +302,11 @@ fn follow(state: &State, report: &Report, written: u64) -> Course {
         carrier: written,
         is_obsolete: false,
         manual_rollback: None,
-        remedy: (report.outcome != Outcome::Written && !is_held)
-            .then(|| crate::change::repeats::remedy(state, name)),
+        remedy: if report.outcome == Outcome::Written || is_held {
+            None
+        } else {
+            Some(crate::change::repeats::remedy(state, name))
+        },
         is_held,
     };
     let mut superseded = false;
@@ -361,7 +364,7 @@ fn failure(plugin: &JobReport, subject: Subject) -> Option<&str> {
         (WantedState::Canary { .. }, _) => is_canary_error,
         _ => false,
     };
-    concerns_change.then_some(error)
+    if concerns_change { Some(error) } else { None }
 }
 
 /// The text of a `failing` verdict, with what the operator can do.

@@ -136,24 +136,17 @@ impl Export {
 
 /// The deployed jobs of a selection, by name.
 pub(crate) fn select(state: &State, selection: &Selection) -> Result<Vec<KnownJob>, Error> {
-    let deployed = || KnownJob::all(state).filter(KnownJob::is_deployed);
+    let deployed = KnownJob::all(state).filter(KnownJob::is_deployed);
     match selection {
-        Selection::All => Ok(deployed().collect()),
+        Selection::All => Ok(deployed.collect()),
         Selection::Names(names) => {
-            let find = |name: &String| {
-                let job = KnownJob::named(state, check_name(name)?.to_owned());
-                job.filter(KnownJob::is_deployed).ok_or_else(|| {
-                    Error::Invalid(format!(
-                        "`{name}` is not a deployed job; see `aedile plugin list`"
-                    ))
-                })
-            };
-            BTreeSet::from_iter(names).into_iter().map(find).collect()
+            let names = BTreeSet::from_iter(names).into_iter();
+            names.map(|name| deployed_job(state, name)).collect()
         }
         Selection::Group(group) => {
             check_group(group).map_err(Error::setting("group"))?;
             let (members, others): (Vec<_>, Vec<_>) =
-                deployed().partition(|job| job.belongs_to(Some(group)));
+                deployed.partition(|job| job.belongs_to(Some(group)));
             if !members.is_empty() {
                 return Ok(members);
             }
@@ -172,6 +165,15 @@ pub(crate) fn select(state: &State, selection: &Selection) -> Result<Vec<KnownJo
     }
 }
 
+fn deployed_job(state: &State, name: &str) -> Result<KnownJob, Error> {
+    match KnownJob::named(state, check_name(name)?.to_owned()) {
+        Some(job) if job.is_deployed() => Ok(job),
+        _ => Err(Error::Invalid(format!(
+            "`{name}` is not a deployed job; see `aedile plugin list`"
+        ))),
+    }
+}
+
 /// Names the built-in plugins to which commands have given settings.
 fn built_in_plugins(state: &State) -> Option<String> {
     let mut names = control::names(state);
@@ -183,15 +185,27 @@ fn built_in_plugins(state: &State) -> Option<String> {
         has_settings && KnownJob::named(state, name.clone()).is_none()
     });
     let names = names.join(", ");
-    (!names.is_empty()).then(|| {
-        format!("the file lacks the settings of maintenance jobs, which it cannot deploy: {names}")
-    })
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the file lacks the settings of maintenance jobs, which it cannot deploy: {names}"
+    ))
 }
 
 /// Why a job is left out, and the entry that comes closest.
 struct Inexpressible {
     reason: String,
     entry: String,
+}
+
+impl Inexpressible {
+    fn without_entry(reason: &str) -> Self {
+        Self {
+            reason: reason.to_owned(),
+            entry: String::new(),
+        }
+    }
 }
 
 struct Exporter<'a> {
@@ -215,17 +229,15 @@ impl<'a> Exporter<'a> {
 
     /// The entry of a job's live version, and notes on what that does not say.
     fn entry(&self, name: &str) -> Result<(String, Vec<String>), Inexpressible> {
-        let without_entry = |reason: &str| Inexpressible {
-            reason: reason.to_owned(),
-            entry: String::new(),
-        };
         if !matches!(control::latest(self.state, name), Some(Ok(_))) {
-            return Err(without_entry("its latest revision is unreadable"));
+            return Err(Inexpressible::without_entry(
+                "its latest revision is unreadable",
+            ));
         }
         let versions = Versions::of(self.state, name, None);
         let live = versions
             .live
-            .ok_or_else(|| without_entry("it has only a candidate"))?;
+            .ok_or_else(|| Inexpressible::without_entry("it has only a candidate"))?;
         let live = live.record;
         let requested = self.requested(name, &live);
         let (location, module) = match &live.module {
@@ -314,14 +326,17 @@ fn source_of(stored: &StoredModule) -> &str {
 
 /// The value of `grants`, unless the job has exactly those that its entry would get without the key.
 fn listed_grants(record: &Record, location: Location, requested: &[Grant]) -> Option<Vec<String>> {
-    let is_implied = |grant: &String| {
-        let is_requested = requested.iter().any(|own| own.to_string() == *grant);
-        DEFAULT_GRANTS.contains(&grant.as_str()) || (location == Location::Binary && is_requested)
-    };
-    let holds = |grant: &&str| record.spec.grants.iter().any(|held| held == grant);
-    let mut listed = record.spec.grants.clone();
-    listed.retain(|grant| !is_implied(grant));
-    (!listed.is_empty() || !DEFAULT_GRANTS.iter().all(holds)).then_some(listed)
+    let held = &record.spec.grants;
+    let mut listed = held.clone();
+    listed.retain(|grant| !DEFAULT_GRANTS.contains(&grant.as_str()));
+    if location == Location::Binary {
+        listed.retain(|grant| requested.iter().all(|own| own.to_string() != *grant));
+    }
+    let mut defaults = DEFAULT_GRANTS.iter();
+    if listed.is_empty() && defaults.all(|grant| held.iter().any(|held| held == grant)) {
+        return None;
+    }
+    Some(listed)
 }
 
 /// Parses an entry, and checks that it has the settings of `live`.

@@ -80,6 +80,16 @@ pub struct NameChange {
     pub after: Option<String>,
 }
 
+impl NameChange {
+    fn new(id: StreamId, before: Option<&str>, after: Option<&str>) -> Self {
+        Self {
+            stream: id.0,
+            before: before.map(str::to_owned),
+            after: after.map(str::to_owned),
+        }
+    }
+}
+
 /// A stream with records that its producers' stored state may not include.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct ProducerReset {
@@ -104,17 +114,21 @@ pub(super) struct States<'a> {
 
 /// The number of offsets in `ranges` that are not in `except`.
 fn count(ranges: &[Range<u64>], except: &[Range<u64>]) -> u64 {
-    let uncovered = |ranges: &mut dyn Iterator<Item = &Range<u64>>| {
-        let gaps = offsets::gaps(0..u64::MAX, ranges.cloned());
-        gaps.iter().map(|gap| gap.end - gap.start).sum::<u64>()
-    };
-    uncovered(&mut except.iter()) - uncovered(&mut ranges.iter().chain(except))
+    uncovered(except.iter()) - uncovered(ranges.iter().chain(except))
+}
+
+fn uncovered<'a>(ranges: impl Iterator<Item = &'a Range<u64>>) -> u64 {
+    let gaps = offsets::gaps(0..u64::MAX, ranges.cloned());
+    gaps.iter().map(|gap| gap.end - gap.start).sum()
 }
 
 impl StreamRecords {
     /// `None` without records.
     fn new(stream: u64, name: Option<&str>, records: u64) -> Option<Self> {
-        (records > 0).then(|| Self {
+        if records == 0 {
+            return None;
+        }
+        Some(Self {
             stream,
             name: name.map(str::to_owned),
             records,
@@ -204,11 +218,6 @@ impl Changes {
 
     fn compare_names(&mut self, states: &States<'_>) {
         let (before, after) = (Registry::of(states.current), Registry::of(states.restored));
-        let change = |id: StreamId, before: Option<&str>, after: Option<&str>| NameChange {
-            stream: id.0,
-            before: before.map(str::to_owned),
-            after: after.map(str::to_owned),
-        };
         let ids = BTreeSet::from_iter(before.iter().chain(after.iter()).map(|(id, _)| id));
         let is_fork = states
             .fork
@@ -219,10 +228,12 @@ impl Changes {
                 // A fork has given the same ids to other streams.
                 let removed = old.filter(|stream| !Registry::contains(states.restored, stream));
                 let added = new.filter(|stream| !Registry::contains(states.current, stream));
-                self.names.extend(removed.map(|_| change(id, old, None)));
-                self.names.extend(added.map(|_| change(id, None, new)));
+                self.names
+                    .extend(removed.map(|_| NameChange::new(id, old, None)));
+                self.names
+                    .extend(added.map(|_| NameChange::new(id, None, new)));
             } else if old != new {
-                self.names.push(change(id, old, new));
+                self.names.push(NameChange::new(id, old, new));
             }
         }
     }

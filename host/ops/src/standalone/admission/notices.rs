@@ -71,7 +71,11 @@ pub fn change_notice(
         (Some(refusal), _) => Some(refusal.to_string()),
         (None, Effect::Changed) => {
             let is_covered = plugins?.iter().any(|plugin| takes_backups(state, plugin));
-            (!is_covered).then(|| NEEDS_BACKUP.to_owned())
+            if is_covered {
+                None
+            } else {
+                Some(NEEDS_BACKUP.to_owned())
+            }
         }
         (None, Effect::Unchanged) => None,
     }

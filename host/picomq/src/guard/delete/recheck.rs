@@ -69,10 +69,10 @@ where
 {
     async fn approve(&mut self, ids: &[u64], progressed: bool) -> Option<Vec<u64>> {
         match self.approved(ids).await {
-            Ok(approved) => self
-                .limit
-                .is_none_or(|limit| limit.admits(self.gc.guards.boot(), progressed))
-                .then_some(approved),
+            Ok(approved) => match self.limit {
+                Some(limit) if !limit.admits(self.gc.guards.boot(), progressed) => None,
+                _ => Some(approved),
+            },
             Err(error) => {
                 self.result = Err(error);
                 None

@@ -117,41 +117,42 @@ impl<B: Backend> Gc<B> {
         targets: Targets<'_>,
         outcomes: &[(ObjectId, DeleteOutcome)],
     ) {
-        let deleted = || {
-            let deleted =
-                (outcomes.iter()).filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted);
-            deleted.map(|(id, _)| id)
-        };
-        let count = deleted().count() as u64;
-        let sum = |sizes: &BTreeMap<ObjectId, u64>| -> Reclaimed {
-            let objects = deleted().map(|id| Reclaimed::object(sizes.get(id).copied()));
-            objects.sum()
-        };
+        let deleted = deleted_ids(outcomes);
+        let count = deleted.clone().count() as u64;
         let (parts, unmarked) = match targets {
             // Their bytes count when their marks are cleaned.
             Targets::Marked(objects, _) => {
                 self.account_deletes(objects, outcomes);
                 let parts = objects.iter().filter(|object| object.part_of.is_some());
                 let parts: HashSet<ObjectId> = parts.map(|object| object.id).collect();
-                let parts = deleted().filter(|id| parts.contains(id)).count();
+                let parts = deleted.filter(|id| parts.contains(id)).count();
                 (parts as u64, Reclaimed::default())
             }
             // A plan adds up the sizes of parts itself.
             Targets::LeakedParts(..) if self.guards.backend.is_dry_run() => {
                 (count, Reclaimed::default())
             }
-            Targets::LeakedParts(_, sizes) => (count, sum(sizes)),
-            Targets::Orphans(orphans) => (
-                0,
-                sum(&orphans
-                    .iter()
-                    .map(|orphan| (orphan.id, orphan.size))
-                    .collect()),
-            ),
+            Targets::LeakedParts(_, sizes) => (count, reclaimed(deleted, sizes)),
+            Targets::Orphans(orphans) => {
+                let sizes = orphans.iter().map(|orphan| (orphan.id, orphan.size));
+                (0, reclaimed(deleted, &sizes.collect()))
+            }
         };
         self.counters.deleted.fetch_add(count, Ordering::Relaxed);
         self.counters.parts.fetch_add(parts, Ordering::Relaxed);
         let freed = self.freed_by(unmarked).await;
         self.account_unmarked(plugin, freed).await;
     }
+}
+
+fn deleted_ids(outcomes: &[(ObjectId, DeleteOutcome)]) -> impl Iterator<Item = ObjectId> + Clone {
+    let deleted = outcomes
+        .iter()
+        .filter(|(_, outcome)| *outcome == DeleteOutcome::Deleted);
+    deleted.map(|(id, _)| *id)
+}
+
+fn reclaimed(ids: impl Iterator<Item = ObjectId>, sizes: &BTreeMap<ObjectId, u64>) -> Reclaimed {
+    ids.map(|id| Reclaimed::object(sizes.get(&id).copied()))
+        .sum()
 }

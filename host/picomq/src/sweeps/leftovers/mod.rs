@@ -155,10 +155,11 @@ impl<'a, B: Backend> Leftovers<'a, B> {
                     .await??;
                 // Without the nodes' settings, a dry run reports the most that could be purged.
                 let assumed = gc.guards.assumptions.is_configured && gc.guards.backend.is_dry_run();
-                gc.options
-                    .version_grace
-                    .or(assumed.then_some(Duration::ZERO))
-                    .ok_or(LeftoverError::NoGrace)?
+                match gc.options.version_grace {
+                    Some(grace) => grace,
+                    None if assumed => Duration::ZERO,
+                    None => return Err(LeftoverError::NoGrace),
+                }
             }
         };
         Ok(Self {

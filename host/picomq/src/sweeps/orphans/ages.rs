@@ -100,7 +100,7 @@ pub fn age(
                 true
             });
             cohort.expendable = expendable(&cohort.ids);
-            (!cohort.ids.is_empty()).then(|| cohort.encode())
+            cohort.encode_unless_empty()
         });
         noted += updated.as_ref().map_or(0, |value| key.len() + value.len());
         aged.commands.extend(replace(key, value, updated));
@@ -160,16 +160,16 @@ pub fn age_of(state: &State, id: ObjectId, now: i64, grace: Duration) -> Option<
 /// Those of the sorted `candidates` that a sweep of any term has found expendable, sorted. If
 /// one object of a record is missing or has another size, none of that record's is included.
 pub(super) fn expendable(state: &State, candidates: &[Candidate]) -> Vec<Candidate> {
-    let cohorts = state.kv_scan(SEEN, None);
-    let cohorts = cohorts.filter_map(|(_, value)| Cohort::decode(value));
-    let unchanged = cohorts.filter_map(|cohort| {
-        if cohort.expendable == 0 {
-            return None;
+    let mut all = Vec::new();
+    for (_, value) in state.kv_scan(SEEN, None) {
+        if let Some(cohort) = Cohort::decode(value)
+            && cohort.expendable != 0
+            && let Some(objects) = sized(&cohort.ids, candidates)
+            && fingerprint(objects.iter().copied()) == cohort.expendable
+        {
+            all.extend(objects);
         }
-        let objects = sized(&cohort.ids, candidates)?;
-        (fingerprint(objects.iter().copied()) == cohort.expendable).then_some(objects)
-    });
-    let mut all: Vec<_> = unchanged.flatten().collect();
+    }
     all.sort_unstable();
     all
 }
@@ -216,11 +216,7 @@ pub(super) fn forget(state: &State, gone: impl Fn(ObjectId) -> Option<u64>) -> V
         }
         cohort.ids.retain(|id| deleted(id).is_none());
         left |= !cohort.ids.is_empty();
-        commands.extend(replace(
-            key,
-            value,
-            (!cohort.ids.is_empty()).then(|| cohort.encode()),
-        ));
+        commands.extend(replace(key, value, cohort.encode_unless_empty()));
     }
     if !left && state.kv_get(CLOCK).is_some() {
         commands.push(Command::DeleteKv {

@@ -37,6 +37,14 @@ pub(super) fn fingerprint(objects: impl IntoIterator<Item = Candidate>) -> u64 {
 }
 
 impl Cohort {
+    /// The value of its key, which is deleted with its last id.
+    pub(super) fn encode_unless_empty(&self) -> Option<Vec<u8>> {
+        if self.ids.is_empty() {
+            return None;
+        }
+        Some(self.encode())
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut gaps = Vec::new();
         let mut previous = 0;

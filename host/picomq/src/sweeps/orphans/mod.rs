@@ -524,11 +524,6 @@ impl OrphanSweeper {
         let read = gc.guards.backend.store().links_many(&ids, READ_CONCURRENCY);
         for (id, found) in gc.guards.until_term_ends(read).await? {
             let id = ObjectId(id);
-            let unreadable = |reason: String| {
-                BackendError::Unavailable(format!(
-                    "the links of marked object {id} cannot be read: {reason}"
-                ))
-            };
             match found {
                 Ok(found @ Composite::Links(_)) => {
                     gc.links
@@ -542,8 +537,8 @@ impl OrphanSweeper {
                 Ok(Composite::Absent) => {
                     lock(&self.absent).insert(id);
                 }
-                Ok(Composite::Unreadable(reason)) => return Err(unreadable(reason)),
-                Err(error) => return Err(unreadable(error.to_string())),
+                Ok(Composite::Unreadable(reason)) => return Err(unreadable_links(id, &reason)),
+                Err(error) => return Err(unreadable_links(id, &error.to_string())),
             }
         }
         if later > 0 {
@@ -556,4 +551,10 @@ impl OrphanSweeper {
         lock(&self.absent).clear();
         Ok(view)
     }
+}
+
+fn unreadable_links(id: ObjectId, reason: &str) -> BackendError {
+    BackendError::Unavailable(format!(
+        "the links of marked object {id} cannot be read: {reason}"
+    ))
 }

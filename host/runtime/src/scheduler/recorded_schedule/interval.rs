@@ -123,7 +123,10 @@ impl RecordedSchedule {
         let wait = loaded
             .timetable
             .wait(elapsed(last.0, now.0), &self.guards.entropy)?;
-        last_run::is_plausible(last, now).then(|| self.boot() + wait)
+        if !last_run::is_plausible(last, now) {
+            return None;
+        }
+        Some(self.boot() + wait)
     }
 }
 

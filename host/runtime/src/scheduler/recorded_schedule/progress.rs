@@ -45,7 +45,11 @@ impl RecordedSchedule {
         };
         let run = self.run.as_ref().filter(|run| !run.has_begun())?;
         let (first, last) = (cron.after(self.done?)?, run.cron_time()?);
-        (first < last).then_some((first, last))
+        if first < last {
+            Some((first, last))
+        } else {
+            None
+        }
     }
 
     /// The end of the delay before the run's next attempt.
@@ -217,16 +221,19 @@ impl RecordedSchedule {
     /// Whether a tick has completed a run from which an interval counts. A retry moves no schedule, and
     /// must not hide the doubt about another run.
     fn counts_as_run(&self, loaded: &LoadedJob, ticked: &TickResult) -> bool {
-        let is_only_doubt = || {
-            let state = &self.guards.backend.latest().state;
-            UnsettledRun::at_risk_of_repeat(state, loaded.name()).is_none_or(|failed| {
-                (ticked.context.run.as_ref()).is_some_and(|run| run.id == failed.run_id)
-            })
-        };
         ticked.status() == TickStatus::Finished
             && !ticked.context.had_input
             && (!ticked.context.is_retry
-                || (loaded.timetable.interval().is_none() && is_only_doubt()))
+                || (loaded.timetable.interval().is_none() && self.is_only_doubt(loaded, ticked)))
+    }
+
+    /// Whether no other run than the tick's is at risk of being repeated.
+    fn is_only_doubt(&self, loaded: &LoadedJob, ticked: &TickResult) -> bool {
+        let state = &self.guards.backend.latest().state;
+        let Some(failed) = UnsettledRun::at_risk_of_repeat(state, loaded.name()) else {
+            return true;
+        };
+        matches!(&ticked.context.run, Some(run) if run.id == failed.run_id)
     }
 
     /// Notes the last tick of a run that has ended. An interval that is set later counts from it,
@@ -257,10 +264,10 @@ impl RecordedSchedule {
 
     /// Records that the run has failed or was missed. Returns when the next one is due.
     pub(crate) async fn give_up(&mut self, loaded: &LoadedJob, ending: Ending) -> Due {
-        let last = self.run.as_ref().and_then(|run| {
+        let last = self.run.as_ref().and_then(|run| match &run.last_tick {
             // An interval must count from something, or the same run would be due again.
-            let now = || last_tick(loaded, self.time_at(self.boot()));
-            (run.last_tick.clone()).or_else(|| run.cron_time().is_none().then(now))
+            None if run.cron_time().is_none() => Some(last_tick(loaded, self.time_at(self.boot()))),
+            tick => tick.clone(),
         });
         if let Some(tick) = last.clone() {
             self.note_latest(loaded, tick);

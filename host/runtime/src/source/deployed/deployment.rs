@@ -115,19 +115,13 @@ impl Deployment {
         if let Some((index, grants)) = choice.revoked.clone() {
             self.entries[index].load_state = LoadState::Revoked(grants);
         }
-        let may_continue = |base: &Arc<LoadedJob>| {
-            let number = base.revision.unwrap_or(0);
-            self.versions
-                .revoked(number, &base.manifest().grants)
-                .is_empty()
-        };
         let base = match choice.base {
             Base::Entry(index) => self.ready(index),
             Base::Embedded => builtin.cloned(),
             Base::Nothing => None,
             Base::Wait => (self.chosen.as_ref())
                 .and_then(|chosen| chosen.base.clone())
-                .filter(may_continue)
+                .filter(|base| self.keeps_its_grants(base))
                 .filter(|base| choice.keeps(base, &self.entries, embedded)),
         };
         // Claimed first, because a promotion needs the module of the canary that is forgotten below.
@@ -143,6 +137,11 @@ impl Deployment {
         self.run(&choice, base);
         self.forget();
         loads
+    }
+
+    fn keeps_its_grants(&self, loaded: &LoadedJob) -> bool {
+        let (number, grants) = (loaded.revision.unwrap_or(0), &loaded.manifest().grants);
+        self.versions.revoked(number, grants).is_empty()
     }
 
     /// Marks an entry as loading.
@@ -165,11 +164,11 @@ impl Deployment {
     /// The digest of the module whose retry is due, if any.
     pub(super) fn due_module(&self, now: BootInstant) -> Option<String> {
         let due = self.retry_at.filter(|&time| time <= now)?;
-        let is_due = |entry: &&RevisionEntry| match &entry.load_state {
+        let entry = self.entries.iter().find(|entry| match &entry.load_state {
             LoadState::Failed(failed) => failed.retry_at == due,
             _ => false,
-        };
-        let record = self.entries.iter().find(is_due)?.record.as_ref().ok()?;
+        })?;
+        let record = entry.record.as_ref().ok()?;
         record.module.digest().map(str::to_owned)
     }
 
@@ -197,11 +196,14 @@ impl Deployment {
     /// whichever version is loaded. `None` if it is unreadable, or leaves that to each node.
     fn enabled(&self) -> Option<bool> {
         let record = self.entries.first()?.record.as_ref().ok()?;
-        (!record.removed).then_some(record.spec.enabled)
+        if record.removed {
+            return None;
+        }
+        Some(record.spec.enabled)
     }
 
     fn run(&mut self, choice: &Choice, base: Option<Arc<LoadedJob>>) {
-        let canary = choice.canary.then(|| self.ready(0)).flatten();
+        let canary = if choice.canary { self.ready(0) } else { None };
         let enabled = match (self.enabled(), choice.base, base.as_ref()) {
             // A fallback follows the latest revision, even if it was written while disabled.
             (Some(enabled), Base::Entry(_), _) => enabled,
@@ -234,15 +236,11 @@ impl Deployment {
                 settings = rescheduled;
                 Some(timetable)
             });
-        let same = |chosen: &Chosen| {
-            let base_is = match (&chosen.base, &base) {
-                (None, None) => true,
-                (Some(before), Some(base)) => Arc::ptr_eq(before, base),
-                _ => false,
-            };
-            base_is && chosen.canary == number && chosen.loaded.settings == settings
-        };
-        if self.chosen.as_ref().is_some_and(same) {
+        if let Some(chosen) = &self.chosen
+            && chosen.base.as_ref().map(Arc::as_ptr) == base.as_ref().map(Arc::as_ptr)
+            && chosen.canary == number
+            && chosen.loaded.settings == settings
+        {
             return;
         }
         let loaded = if canary.is_none() && settings == stem.settings {
@@ -280,7 +278,10 @@ impl Deployment {
             entry.load_state,
             LoadState::Refused(_) | LoadState::Failed(_)
         );
-        (has_failed && !entry.local).then_some(&live.record)
+        if !has_failed || entry.local {
+            return None;
+        }
+        Some(&live.record)
     }
 
     /// Drops the modules of older revisions that are neither live nor a canary.
@@ -388,7 +389,10 @@ impl Deployment {
         let record = newest.record.as_ref().ok()?;
         let by = record.who.strip_prefix(AUTOMATIC_AUTHOR)?;
         let bad_record = bad.record.as_ref().ok()?;
-        (record.action == Action::Rollback).then(|| RolledBack {
+        if record.action != Action::Rollback {
+            return None;
+        }
+        Some(RolledBack {
             number: bad.number,
             version: bad_record.version.clone(),
             digest: bad_record.module.digest().unwrap_or_default().to_owned(),

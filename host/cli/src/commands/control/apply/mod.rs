@@ -96,7 +96,7 @@ impl<'a> Request<'a> {
             redeploy: flags::values(config, settings::REDEPLOY)?,
             adopt_from: flags::values(config, settings::ADOPT_FROM)?,
             prune: config.switch(settings::PRUNE)?,
-            removal_timeout: is_given.then_some(timeout),
+            removal_timeout: if is_given { Some(timeout) } else { None },
             force: config.switch(settings::FORCE)?,
             previews_all: mode != Mode::Write,
         };

@@ -9,7 +9,8 @@ use aedile_ops::recovery::{
 };
 use serde::Serialize;
 
-use super::{cluster, limit, print_warnings, ranges, reporting};
+use super::{cluster, print_warnings, ranges, reporting};
+use crate::commands::list_limit;
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -31,7 +32,7 @@ struct Document<'a> {
 /// Restores the database, or previews that.
 pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
     let json = config.switch(settings::JSON)?;
-    let limit = limit(config)?;
+    let limit = list_limit(config)?;
     let mut cluster = cluster(config)?;
     cluster.wal = config.wal()?;
     cluster.builtins = builtins::configured_leniently(config);
@@ -64,28 +65,30 @@ pub(crate) async fn run(config: &Config) -> anyhow::Result<Exit> {
 }
 
 fn request(config: &Config, now: i64) -> anyhow::Result<Restore> {
-    let past = |setting| match config.since(setting, now)? {
-        Some(time) if time > now => {
-            let reason = format!(
-                "{} is in the future; a time without an offset is in UTC",
-                format::time(time)
-            );
-            Err(config.invalid(setting, reason))
-        }
-        time => Ok(time),
-    };
-    let request = Restore {
+    Ok(Restore {
         write: config.switch(settings::YES)?,
         accept_loss: config.switch(settings::ACCEPT_LOSS)?,
         copy_records: config.switch(settings::COPY_RECORDS)?,
         rehearsal: config.switch(settings::REHEARSAL)?,
         trim_gaps: config.switch(settings::TRIM_GAPS)?,
-        at: past(settings::AT)?,
-        until: past(settings::UNTIL)?,
+        at: past_time(config, settings::AT, now)?,
+        until: past_time(config, settings::UNTIL, now)?,
         until_ago: config.distance(settings::UNTIL),
         chain: config.text(settings::CHAIN).map(str::to_owned),
-    };
-    Ok(request)
+    })
+}
+
+fn past_time(config: &Config, setting: settings::Setting, now: i64) -> anyhow::Result<Option<i64>> {
+    match config.since(setting, now)? {
+        Some(time) if time > now => {
+            let reason = format!(
+                "{} is in the future; a time without an offset is in UTC",
+                format::time(time)
+            );
+            Err(config.invalid(setting, reason).into())
+        }
+        time => Ok(time),
+    }
 }
 
 fn summary(config: &Config, request: &Restore, report: &RestoreReport) {
