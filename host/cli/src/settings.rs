@@ -592,6 +592,11 @@ settings! {
          verdict is computed from.";
 }
 
+/// The flags of `deploy` and `set` that fill the field of the same name in [`aedile_ops::Settings`].
+pub(crate) const OF_JOB: &[Setting] = &[
+    INTERVAL, CRON, ON_DEMAND, JITTER, ATTEMPTS, DEADLINE, IDEMPOTENT, FENCED, LEASE,
+];
+
 /// Builds the flags for `settings`.
 pub(crate) fn args(settings: &[Setting]) -> impl Iterator<Item = Arg> + '_ {
     settings.iter().map(arg)
@@ -631,6 +636,16 @@ pub(crate) fn arg(setting: &Setting) -> Arg {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_flag_of_a_job_is_a_field_of_the_api() {
+        for flag in OF_JOB {
+            let value = flag.value.map_or(true.into(), serde_json::Value::from);
+            let given = serde_json::json!({ flag.name.replace('-', "_"): value });
+            let settings: aedile_ops::Settings = serde_json::from_value(given).expect(flag.name);
+            assert_ne!(settings, aedile_ops::Settings::default(), "{}", flag.name);
+        }
+    }
 
     #[test]
     fn every_setting_has_help_and_an_environment_variable_of_its_name() {

@@ -24,29 +24,19 @@ const PREVIEW: [Setting; 8] = [
     s::PICOMQ_CA,
 ];
 
-const SCHEDULE: [Setting; 7] = [
-    s::INTERVAL,
-    s::CRON,
-    s::ON_DEMAND,
-    s::JITTER,
-    s::ATTEMPTS,
-    s::DEADLINE,
-    s::IDEMPOTENT,
-];
-
 /// A subcommand of `aedile plugin` that writes a revision.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChangeCommand {
     /// Deploy or upgrade a plugin on all nodes
     #[command(
         args = change_flags(&[
-            s::STORAGE, s::SETTINGS, s::PLUGIN_CONFIG, s::FENCED, s::LEASE, s::COMPILE_TIMEOUT,
+            s::STORAGE, s::SETTINGS, s::PLUGIN_CONFIG, s::COMPILE_TIMEOUT,
             s::CACHE_DIR, s::CANARY, s::INSTANCE, s::TRUSTED_KEYS, s::REQUIRE_SIGNATURE,
             s::SIGN_FILE, s::PLAIN_HTTP, s::REGISTRY_USER, s::REGISTRY_PASSWORD, s::DRY_RUN,
         ]),
         arg = yes(),
         args = s::args(&PREFLIGHT),
-        args = s::args(&SCHEDULE),
+        args = s::args(s::OF_JOB),
         args = [&s::GRANT, &s::KV_PREFIX, &s::LIMIT].map(several),
         arg = wait(),
         long_about = "Deploy or upgrade a job on all nodes without a restart. The name comes from the \
@@ -98,10 +88,10 @@ pub(crate) enum ChangeCommand {
 
     /// Change a running job's configuration, schedule or limits
     #[command(
-        args = change_flags(&[s::PLUGIN_CONFIG, s::FENCED, s::LEASE, s::DRY_RUN]),
+        args = change_flags(&[s::PLUGIN_CONFIG, s::DRY_RUN]),
         arg = yes(),
         args = s::args(&PREVIEW),
-        args = s::args(&SCHEDULE),
+        args = s::args(s::OF_JOB),
         args = [several(&s::LIMIT), wait()],
         long_about = "Change a job's configuration, schedule or limits from its next tick, for the live \
             version and any candidate. Other settings are kept. To change grants, use `aedile \

@@ -14,8 +14,8 @@ pub use failure::{LoadFault, Persistence};
 pub(crate) use load::Canary;
 pub use load::{GrantSource, LoadedJob, load};
 pub use settings::{
-    SETTINGS_KEYS, SettingsError, check_keys, parse_settings, settings_of, settings_warnings,
-    warnings_of,
+    SETTINGS_KEYS, SettingsError, check_keys, limit_keys, parse_settings, schedule_keys,
+    settings_of, settings_warnings, simple_keys, warnings_of,
 };
 pub use settings_file::SettingsFile;
 pub(crate) use watch::{CurrentJobs, DeploySource, JobSet, Sources, load_timeout};

@@ -1,4 +1,4 @@
-//! Parses the TOML settings file of a plugin in the plugin directory.
+//! A job's settings as the keys of a TOML file, in both directions.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use aedile_control::{
     cron_warning, nearest,
 };
 use aedile_engine::{Limits, value};
+use serde_json::{Value as Json, json};
 use toml::{Table, Value};
 
 /// An error in a settings file.
@@ -170,18 +171,21 @@ fn run_limits(
     schedule: &Schedule,
     defaults: RunLimits,
 ) -> Result<RunLimits, SettingsError> {
-    let text = |key: &str| match file.get("schedule")?.get(key)? {
-        Value::String(text) => Some(text.clone()),
-        other => Some(json(other).to_string()),
-    };
     defaults
         .as_defaults_for(schedule)
         .changed(
             schedule,
-            text("attempts").as_deref(),
-            text("deadline").as_deref(),
+            schedule_text(file, "attempts").as_deref(),
+            schedule_text(file, "deadline").as_deref(),
         )
         .map_err(|error| invalid(&format!("schedule.{}", error.setting), &error.reason))
+}
+
+fn schedule_text(file: &Table, key: &str) -> Option<String> {
+    match file.get("schedule")?.get(key)? {
+        Value::String(text) => Some(text.clone()),
+        other => Some(to_json(other).to_string()),
+    }
 }
 
 /// Valid values in a settings file that may not mean what was intended, each with its key.
@@ -191,12 +195,15 @@ pub fn settings_warnings(text: &str) -> Vec<String> {
 
 /// [`settings_warnings`] for a parsed file.
 pub fn warnings_of(table: &Table) -> Vec<String> {
-    let warning = |key: &&str| {
-        let text = table.get("schedule")?.get(*key)?.as_str()?;
-        let warning = value::duration_warning(text).or_else(|| cron_warning(text))?;
-        Some(format!("`schedule.{key}`: {warning}"))
-    };
-    SCHEDULE.iter().filter_map(warning).collect()
+    let keys = SCHEDULE.iter();
+    keys.filter_map(|key| schedule_warning(table, key))
+        .collect()
+}
+
+fn schedule_warning(table: &Table, key: &str) -> Option<String> {
+    let text = table.get("schedule")?.get(key)?.as_str()?;
+    let warning = value::duration_warning(text).or_else(|| cron_warning(text))?;
+    Some(format!("`schedule.{key}`: {warning}"))
 }
 
 fn boolean(key: &str, value: &Value) -> Result<bool, SettingsError> {
@@ -306,23 +313,100 @@ fn size<T: TryFrom<u64>>(table: &Table, key: &str, name: &str) -> Result<Option<
         .ok_or_else(|| invalid(key, "must be a number, or a string such as \"64 MiB\""))
 }
 
-fn json(value: &Value) -> serde_json::Value {
+fn to_json(value: &Value) -> Json {
     match value {
         Value::String(text) => text.clone().into(),
         Value::Integer(number) => (*number).into(),
         Value::Float(number) => (*number).into(),
         Value::Boolean(truth) => (*truth).into(),
         Value::Datetime(time) => time.to_string().into(),
-        Value::Array(items) => items.iter().map(json).collect(),
+        Value::Array(items) => items.iter().map(to_json).collect(),
         Value::Table(table) => json_object(table).into(),
     }
 }
 
-fn json_object(table: &Table) -> serde_json::Map<String, serde_json::Value> {
+fn json_object(table: &Table) -> serde_json::Map<String, Json> {
     let entries = table.iter();
     entries
-        .map(|(key, value)| (key.clone(), json(value)))
+        .map(|(key, value)| (key.clone(), to_json(value)))
         .collect()
+}
+
+/// The top-level keys with a single value that is not the default.
+pub fn simple_keys(spec: &JobSpec) -> Vec<(&'static str, Json)> {
+    let defaults = simple_values(&JobSpec::default());
+    let mut keys = simple_values(spec);
+    keys.retain(|key| !defaults.contains(key));
+    keys
+}
+
+fn simple_values(spec: &JobSpec) -> Vec<(&'static str, Json)> {
+    vec![
+        ("enabled", json!(spec.enabled)),
+        ("idempotent", json!(spec.run_limits.idempotent)),
+        ("fenced", json!(spec.fenced)),
+        ("lease", json!(spec.lease)),
+    ]
+}
+
+/// The keys of `schedule` that a file with these default run limits must set.
+pub fn schedule_keys(spec: &JobSpec, defaults: RunLimits) -> Vec<(&'static str, Json)> {
+    let schedule = &spec.schedule;
+    let attempts = match (spec.run_limits.attempts, defaults.attempts) {
+        (Some(count), _) => json!(count),
+        (None, Some(_)) if !schedule.on_demand => json!("none"),
+        (None, _) => Json::Null,
+    };
+    let mut keys = vec![
+        ("cron", json!(schedule.cron)),
+        ("interval", duration_text(schedule.interval_ms)),
+        ("on-demand", json!(schedule.on_demand)),
+        ("jitter", duration_text(schedule.jitter_ms)),
+        ("attempts", attempts),
+        ("deadline", duration_text(spec.run_limits.deadline_ms)),
+    ];
+    keys.retain(|(_, value)| !matches!(value, Json::Null | Json::Bool(false)));
+    keys
+}
+
+/// The keys of `limits` that are set.
+pub fn limit_keys(limits: &LimitChanges) -> Vec<(&'static str, Json)> {
+    let mut keys = vec![
+        ("memory", size_text(limits.memory)),
+        ("cpu", duration_text(limits.cpu_ms)),
+        ("wall", duration_text(limits.wall_ms)),
+        ("host-call-bytes", size_text(limits.host_call_bytes)),
+        ("log-bytes", size_text(limits.log_bytes)),
+        ("commands", json!(limits.commands)),
+        ("storage-operations", json!(limits.storage_operations)),
+        ("kv-bytes", size_text(limits.kv_bytes)),
+    ];
+    keys.retain(|(_, value)| !value.is_null());
+    keys
+}
+
+/// In the largest unit that is exact. Months and years have no whole number of days.
+fn duration_text(millis: Option<u64>) -> Json {
+    let units = [
+        ("d", 86_400_000),
+        ("h", 3_600_000),
+        ("m", 60_000),
+        ("s", 1000),
+    ];
+    json!(millis.map(|millis| in_units(millis, &units).unwrap_or(format!("{millis}ms"))))
+}
+
+fn size_text(bytes: Option<u64>) -> Json {
+    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    let text = bytes.and_then(|bytes| in_units(bytes, &units));
+    text.map_or(json!(bytes), Json::from)
+}
+
+fn in_units(amount: u64, units: &[(&str, u64)]) -> Option<String> {
+    let (unit, size) = units
+        .iter()
+        .find(|(_, size)| amount > 0 && amount.is_multiple_of(*size))?;
+    Some(format!("{}{unit}", amount / size))
 }
 
 #[cfg(test)]

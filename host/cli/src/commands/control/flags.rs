@@ -59,9 +59,13 @@ pub(super) fn author(config: &Config) -> anyhow::Result<Author> {
 
 /// How long to wait for the nodes.
 pub(super) fn wait(config: &Config) -> Result<Duration, ConfigError> {
-    let default = crate::output::is_terminal().then_some(TERMINAL_WAIT);
-    let given = config.duration(settings::WAIT, Duration::ZERO, MAX_WAIT)?;
-    Ok(given.or(default).unwrap_or_default())
+    Ok(
+        match config.duration(settings::WAIT, Duration::ZERO, MAX_WAIT)? {
+            Some(given) => given,
+            None if crate::output::is_terminal() => TERMINAL_WAIT,
+            None => Duration::ZERO,
+        },
+    )
 }
 
 /// Reads `--grant` and `--kv-prefix`.
@@ -72,20 +76,16 @@ pub(crate) fn grants(config: &Config) -> anyhow::Result<Grants> {
 
 /// Reads the flags for a plugin's schedule, limits, lease and configuration.
 pub(crate) fn plugin_settings(config: &Config) -> anyhow::Result<Settings> {
-    let text = |flag| config.text(flag).map(str::to_owned);
-    let switch = |flag| config.text(flag).map(|_| config.switch(flag)).transpose();
-    let mut set = Settings {
-        every: text(settings::INTERVAL),
-        cron: text(settings::CRON),
-        on_demand: switch(settings::ON_DEMAND)?,
-        jitter: text(settings::JITTER),
-        attempts: text(settings::ATTEMPTS),
-        deadline: text(settings::DEADLINE),
-        idempotent: switch(settings::IDEMPOTENT)?,
-        fenced: switch(settings::FENCED)?,
-        lease: text(settings::LEASE),
-        ..Settings::default()
-    };
+    let mut given = Map::new();
+    for &flag in settings::OF_JOB {
+        let value = match (config.text(flag), flag.value) {
+            (None, _) => continue,
+            (Some(text), Some(_)) => text.into(),
+            (Some(_), None) => config.switch(flag)?.into(),
+        };
+        given.insert(flag.name.replace('-', "_"), value);
+    }
+    let mut set: Settings = serde_json::from_value(given.into())?;
     for limit in values(config, settings::LIMIT)? {
         let Some((name, value)) = limit.split_once('=') else {
             let text = format!("--limit {limit}: write NAME=VALUE, such as memory=32MiB");

@@ -13,8 +13,8 @@ use aedile_state::State;
 use serde_json::{Value, json};
 
 use super::{changes, cluster, refused, render};
+use crate::commands;
 use crate::commands::status::word;
-use crate::commands::{self, LISTED};
 use crate::config::Config;
 use crate::exit::Exit;
 use crate::output::style::Style;
@@ -39,10 +39,11 @@ pub(crate) async fn show(config: &Config, name: &str) -> anyhow::Result<Exit> {
         live, candidate, ..
     } = overview.versions(name, defaults.as_ref());
     let shown = match (&live, &candidate) {
-        (Some(live), Some(_)) => (live.revision > 0).then(|| {
-            let (number, record) = (live.revision, live.record.clone());
-            Ok(Revision { number, record })
-        }),
+        (Some(live), Some(_)) if live.revision == 0 => None,
+        (Some(live), Some(_)) => Some(Ok(Revision {
+            number: live.revision,
+            record: live.record.clone(),
+        })),
         _ => newest.clone(),
     };
     let local = matches!(&shown, Some(Ok(revision))
@@ -220,11 +221,14 @@ fn print_settings(record: &Record, style: Style) {
         style.warn("no")
     };
     output::line(&format!("enabled   {enabled}"));
-    if record.spec.fenced {
-        output::line("fenced    yes");
-    }
-    if let Some(lease) = &record.spec.lease {
-        output::line(&format!("lease     {lease}"));
+    for (key, value) in aedile_runtime::source::simple_keys(&record.spec) {
+        match value {
+            // These have other lines.
+            _ if matches!(key, "enabled" | "idempotent") => {}
+            Value::Bool(true) => output::line(&format!("{key:<9} yes")),
+            Value::String(text) => output::line(&format!("{key:<9} {text}")),
+            other => output::line(&format!("{key:<9} {other}")),
+        }
     }
     output::line(&format!("grants    {}", record.spec.grants.join(", ")));
     if !record.spec.kv_prefixes.is_empty() {
@@ -275,21 +279,22 @@ fn print_candidate(name: &str, candidate: &Candidate, has_live_version: bool, no
 }
 
 fn schedule(record: &Record) -> String {
-    let time = |millis: u64| {
-        humantime::format_duration(std::time::Duration::from_millis(millis)).to_string()
-    };
     let schedule = &record.spec.schedule;
     let mut text = match (schedule.interval_ms, &schedule.cron, schedule.on_demand) {
-        (Some(interval), ..) => format!("every {}", time(interval)),
+        (Some(interval), ..) => format!("every {}", duration(interval)),
         (_, Some(cron), _) => format!("at {}", aedile_control::describe_cron(cron)),
         (_, _, true) => "on demand".to_owned(),
         _ => "manifest default".to_owned(),
     };
     let is_interval = schedule.is_interval();
     if let Some(jitter) = schedule.jitter_ms.filter(|_| is_interval) {
-        text.push_str(&format!(", with up to {} of jitter", time(jitter)));
+        text.push_str(&format!(", with up to {} of jitter", duration(jitter)));
     }
     text
+}
+
+fn duration(millis: u64) -> humantime::FormattedDuration {
+    humantime::format_duration(std::time::Duration::from_millis(millis))
 }
 
 fn print_nodes(on_nodes: &[(&NodeRecord, JobReport)], now: i64) {
@@ -365,7 +370,7 @@ fn desired(Wanted { number, state, .. }: &Wanted) -> String {
 /// List the revisions of a plugin.
 pub(crate) async fn history(config: &Config, name: &str) -> anyhow::Result<Exit> {
     let name = check_name(name)?;
-    let limit = (!config.switch(settings::EVERY)?).then_some(LISTED);
+    let limit = commands::list_limit(config)?;
     let (view, now) = commands::read_view(config).await?;
     let mut all = control::history(&view.state, name);
     if all.is_empty() {

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use aedile_control::{Record, RunLimits};
+use aedile_runtime::source::{limit_keys, schedule_keys, simple_keys};
 use serde_json::{Map, Value, json};
 use toml_writer::{ToTomlKey as _, ToTomlValue as _, TomlKeyBuilder, TomlStringBuilder};
 
@@ -23,75 +24,25 @@ pub(super) struct Entry<'a> {
 impl Entry<'_> {
     /// The entry's lines. A null, which TOML lacks, is written as a word that does not parse.
     pub(super) fn text(&self) -> String {
-        let record = self.record;
+        let spec = &self.record.spec;
+        let mut keys = vec![("name", json!(self.name)), ("module", json!(self.module))];
+        keys.extend(simple_keys(spec));
+        keys.push(("grants", json!(self.grants)));
+        if !spec.kv_prefixes.is_empty() {
+            keys.push(("kv-prefixes", json!(spec.kv_prefixes)));
+        }
         let mut text = "[[job]]\n".to_owned();
-        let keys = [
-            ("name", json!(self.name)),
-            ("module", json!(self.module)),
-            ("enabled", json!((!record.spec.enabled).then_some(false))),
-            (
-                "idempotent",
-                json!(self.record.spec.run_limits.idempotent.then_some(true)),
-            ),
-            ("fenced", json!(record.spec.fenced.then_some(true))),
-            ("lease", json!(record.spec.lease)),
-            ("grants", json!(self.grants)),
-            (
-                "kv-prefixes",
-                json!(Some(&record.spec.kv_prefixes).filter(|list| !list.is_empty())),
-            ),
-        ];
         for (name, setting) in keys.iter().filter(|(_, setting)| !setting.is_null()) {
             let _ = writeln!(text, "{name} = {}", value(setting));
         }
-        for (name, keys) in [("schedule", self.schedule()), ("limits", self.limits())] {
-            let set: Vec<_> = keys
-                .iter()
-                .filter(|(_, setting)| !setting.is_null())
-                .collect();
-            if !set.is_empty() {
-                let pairs = set.into_iter().map(|(key, value)| (*key, value));
+        let schedule = schedule_keys(spec, self.default_run_limits);
+        for (name, keys) in [("schedule", schedule), ("limits", limit_keys(&spec.limits))] {
+            if !keys.is_empty() {
+                let pairs = keys.iter().map(|(key, value)| (*key, value));
                 let _ = writeln!(text, "{name} = {}", table(pairs));
             }
         }
-        text + &config(&record.spec.config)
-    }
-
-    fn schedule(&self) -> Vec<(&'static str, Value)> {
-        let schedule = &self.record.spec.schedule;
-        let attempts = match (
-            self.record.spec.run_limits.attempts,
-            self.default_run_limits.attempts,
-        ) {
-            (Some(count), _) => json!(count),
-            (None, Some(_)) if !schedule.on_demand => json!("none"),
-            (None, _) => Value::Null,
-        };
-        vec![
-            ("cron", json!(schedule.cron)),
-            ("interval", duration(schedule.interval_ms)),
-            ("on-demand", json!(schedule.on_demand.then_some(true))),
-            ("jitter", duration(schedule.jitter_ms)),
-            ("attempts", attempts),
-            (
-                "deadline",
-                duration(self.record.spec.run_limits.deadline_ms),
-            ),
-        ]
-    }
-
-    fn limits(&self) -> Vec<(&'static str, Value)> {
-        let limits = &self.record.spec.limits;
-        vec![
-            ("memory", size(limits.memory)),
-            ("cpu", duration(limits.cpu_ms)),
-            ("wall", duration(limits.wall_ms)),
-            ("host-call-bytes", size(limits.host_call_bytes)),
-            ("log-bytes", size(limits.log_bytes)),
-            ("commands", json!(limits.commands)),
-            ("storage-operations", json!(limits.storage_operations)),
-            ("kv-bytes", size(limits.kv_bytes)),
-        ]
+        text + &config(&spec.config)
     }
 }
 
@@ -105,30 +56,6 @@ fn config(settings: &Map<String, Value>) -> String {
     } else {
         format!("[job.config]\n{text}")
     }
-}
-
-/// In the largest unit that is exact. Months and years have no whole number of days.
-fn duration(millis: Option<u64>) -> Value {
-    let units = [
-        ("d", 86_400_000),
-        ("h", 3_600_000),
-        ("m", 60_000),
-        ("s", 1000),
-    ];
-    json!(millis.map(|millis| in_units(millis, &units).unwrap_or(format!("{millis}ms"))))
-}
-
-fn size(bytes: Option<u64>) -> Value {
-    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    let text = bytes.and_then(|bytes| in_units(bytes, &units));
-    text.map_or(json!(bytes), Value::from)
-}
-
-fn in_units(amount: u64, units: &[(&str, u64)]) -> Option<String> {
-    let (unit, size) = units
-        .iter()
-        .find(|(_, size)| amount > 0 && amount.is_multiple_of(*size))?;
-    Some(format!("{}{unit}", amount / size))
 }
 
 fn value(setting: &Value) -> String {
