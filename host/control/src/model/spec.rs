@@ -15,8 +15,8 @@ pub const DEFAULT_GRANTS: [&str; 2] = ["state", "metrics"];
 
 /// What an operator decides about a job, whether in a revision, a file or a node's configuration.
 ///
-/// Its JSON is part of every stored revision. A new field needs a default, and the previous release
-/// must be able to ignore it.
+/// Its JSON is part of every stored revision. A new field needs a default for old revisions, is omitted
+/// while it has that value, and must be one that the previous release can ignore.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct JobSpec {

@@ -89,16 +89,29 @@ fn count_as_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<St
 
 impl Settings {
     pub(crate) fn apply(&self, plugin: &str, spec: &mut JobSpec) -> Result<(), Error> {
+        // Without `..`, the compiler asks for the use of a new field.
+        let Self {
+            every: _,
+            cron: _,
+            on_demand: _,
+            jitter: _,
+            attempts,
+            deadline,
+            idempotent,
+            limits: _,
+            fenced,
+            lease,
+            config,
+        } = self;
         self.apply_schedule(&mut spec.schedule)?;
-        let (attempts, deadline) = (self.attempts.as_deref(), self.deadline.as_deref());
         spec.run_limits = spec
             .run_limits
-            .changed(&spec.schedule, attempts, deadline)
+            .changed(&spec.schedule, attempts.as_deref(), deadline.as_deref())
             .map_err(|error| Error::setting(error.setting)(error.reason))?;
-        spec.run_limits.idempotent = self.idempotent.unwrap_or(spec.run_limits.idempotent);
+        spec.run_limits.idempotent = idempotent.unwrap_or(spec.run_limits.idempotent);
         self.apply_limits(&mut spec.limits)?;
-        spec.fenced = self.fenced.unwrap_or(spec.fenced);
-        match self.lease.as_deref() {
+        spec.fenced = fenced.unwrap_or(spec.fenced);
+        match lease.as_deref() {
             None => {}
             Some(SHARED_LEASE) => spec.lease = None,
             Some(name) => {
@@ -107,7 +120,7 @@ impl Settings {
                 spec.lease = Some(name.to_owned());
             }
         }
-        if let Some(config) = &self.config {
+        if let Some(config) = config {
             spec.config.clone_from(config);
         }
         Ok(())
@@ -125,10 +138,12 @@ impl Settings {
             let text = "`every`, `cron` and `on-demand` are mutually exclusive: set only one";
             return Err(Error::Invalid(text.to_owned()));
         }
-        if modes.contains(&true) || self.on_demand.is_some() {
+        if modes.contains(&true) {
             schedule.interval_ms = interval;
             schedule.cron.clone_from(&self.cron);
             schedule.on_demand = on_demand;
+        } else if self.on_demand == Some(false) {
+            schedule.on_demand = false;
         }
         schedule.jitter_ms = jitter.or(schedule.jitter_ms);
         Ok(())
@@ -273,6 +288,23 @@ pub(crate) fn add_missing(list: &mut Vec<String>, items: &[impl ToString]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn turning_off_on_demand_keeps_another_schedule() {
+        let off = Settings {
+            on_demand: Some(false),
+            ..Settings::default()
+        };
+        for (before, after) in [
+            (r#"{"cron": "0 3 * * SUN"}"#, r#"{"cron": "0 3 * * SUN"}"#),
+            (r#"{"interval_ms": 60000}"#, r#"{"interval_ms": 60000}"#),
+            (r#"{"on_demand": true}"#, "{}"),
+        ] {
+            let mut schedule = serde_json::from_str(before).expect("a schedule");
+            off.apply_schedule(&mut schedule).expect("valid");
+            assert_eq!(schedule, serde_json::from_str(after).expect("a schedule"));
+        }
+    }
 
     #[test]
     fn limits_are_parsed_with_units_and_reset_by_default() {

@@ -414,6 +414,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn every_simple_key_is_read_as_it_is_written() {
+        let defaults = simple_values(&JobSpec::default());
+        let others = ["grants", "kv-prefixes", "schedule", "config", "limits"];
+        let simple = defaults.iter().map(|(key, _)| *key);
+        assert_eq!(Vec::from_iter(simple.chain(others)), SETTINGS_KEYS);
+        for (key, default) in defaults {
+            let value = match default {
+                Json::Bool(default) => json!(!default),
+                _ => json!("text"),
+            };
+            let spec = parse_settings(&format!("{key} = {value}")).expect(key);
+            assert_eq!(simple_keys(&spec), [(key, value)]);
+        }
+    }
+
+    #[test]
     fn every_key_is_read() {
         let settings = parse_settings(
             r#"

@@ -148,11 +148,10 @@ fn print_schedule(job: &Job) {
 fn goes_without_saying(change: &Difference) -> bool {
     match change.key.as_str() {
         "enabled" => change.after == true,
+        "fenced" | "removed" => change.after == false,
         "canary" => change.after == 0,
         "kv_prefixes" => change.after.as_array().is_some_and(Vec::is_empty),
         "group" | "version" => true,
-        // Every other switch is off by default.
-        key if !key.contains('.') => change.after == false,
         key => key.starts_with("schedule.") && key != "schedule.jitter_ms",
     }
 }
