@@ -50,6 +50,13 @@ fn without_offset(text: &str) -> Option<i64> {
     Some(TimeZone::UTC.to_timestamp(time).ok()?.as_millisecond())
 }
 
+/// Whether a number is too small for Unix milliseconds of this century, as Unix seconds and a duration
+/// without its unit are.
+fn is_ambiguous_number(text: &str) -> bool {
+    const YEAR_2000: u64 = 946_684_800_000;
+    matches!(text.trim().parse(), Ok(1..YEAR_2000))
+}
+
 impl Config {
     /// A past time, given as a timestamp or as a duration before `now`.
     pub(crate) fn since(&self, setting: Setting, now: i64) -> Result<Option<i64>, ConfigError> {
@@ -83,6 +90,12 @@ impl Config {
         let Some(text) = self.text(setting) else {
             return Ok(None);
         };
+        if is_ambiguous_number(text) {
+            let reason = format!(
+                "`{text}` is not a time in Unix milliseconds: write 2h, 90d, or 2026-12-31T23:59:59Z"
+            );
+            return Err(self.invalid(setting, reason));
+        }
         let distance = self.distance(setting);
         let distance = distance.and_then(|distance| i64::try_from(distance.as_millis()).ok());
         let time = distance.map(from_now).or_else(|| parse_timestamp(text));
@@ -96,6 +109,16 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_zero_and_recent_milliseconds_are_times_without_a_unit() {
+        for text in ["30", "20270111", "202701111230", "1799584680"] {
+            assert!(is_ambiguous_number(text), "{text}");
+        }
+        for text in ["0", "30m", "1799584680000", "2027-01-11 12:30"] {
+            assert!(!is_ambiguous_number(text), "{text}");
+        }
+    }
 
     #[test]
     fn timestamps_are_read_as_people_and_psql_write_them() {

@@ -2,8 +2,8 @@
 
 use aedile_control as control;
 use aedile_control::{
-    Damaged, Heartbeat, JobReport, Membership, ModuleRef, Record, Revision, Wanted, WantedState,
-    awaited_promotion, latest_number, state_version, why_unproven,
+    Action, Damaged, Heartbeat, JobReport, Membership, ModuleRef, Record, Revision, Wanted,
+    WantedState, awaited_promotion, latest_number, state_version, why_unproven,
 };
 use aedile_log::NodeRecord;
 use aedile_ops::overview::{Candidate, JobVersions, Overview};
@@ -150,7 +150,7 @@ fn print(
         Some(Ok(revision)) => {
             let record = &revision.record;
             output::line(&style.bold(&render::title(name, record)));
-            let of = record.of.map(|of| format!(" of revision {of}"));
+            let of = copied_revision(record).map(|of| format!(" of revision {of}"));
             output::line(&format!(
                 "revision  {}: {}{} by {}, {}",
                 revision.number,
@@ -202,6 +202,14 @@ fn print(
     print_settings(record, style);
 }
 
+/// The revision that a rollback or a promotion has copied. Later changes inherit the field.
+fn copied_revision(record: &Record) -> Option<u64> {
+    match record.action {
+        Action::Rollback | Action::Promote => record.of,
+        _ => None,
+    }
+}
+
 fn print_settings(record: &Record, style: Style) {
     if let ModuleRef::Stored(stored) = &record.module {
         output::line(&format!(
@@ -222,13 +230,15 @@ fn print_settings(record: &Record, style: Style) {
     };
     output::line(&format!("enabled   {enabled}"));
     for (key, value) in aedile_runtime::source::simple_keys(&record.spec) {
-        match value {
+        let text = match value {
             // These have other lines.
-            _ if matches!(key, "enabled" | "idempotent") => {}
-            Value::Bool(true) => output::line(&format!("{key:<9} yes")),
-            Value::String(text) => output::line(&format!("{key:<9} {text}")),
-            other => output::line(&format!("{key:<9} {other}")),
-        }
+            _ if matches!(key, "enabled" | "idempotent") => continue,
+            Value::Bool(true) => "yes".to_owned(),
+            Value::Bool(false) => "no".to_owned(),
+            Value::String(text) => text,
+            other => other.to_string(),
+        };
+        output::line(&format!("{key:<9} {text}"));
     }
     output::line(&format!("grants    {}", record.spec.grants.join(", ")));
     if !record.spec.kv_prefixes.is_empty() {
@@ -419,7 +429,7 @@ fn row(found: &Result<Revision, Damaged>, now: i64) -> [String; 7] {
         Ok(Revision { number, record }) => [
             number.to_string(),
             format::ago(record.at_ms, now),
-            match record.of {
+            match copied_revision(record) {
                 Some(of) => format!("{} ({of})", record.action),
                 None => record.action.to_string(),
             },
